@@ -36,7 +36,7 @@ const NOTED_LIMIT: Duration = Duration::from_secs(30);
 const ACKNOWLEDGED_SOON: Duration = Duration::from_millis(5);
 
 /// A leader without others looks after itself in this time. What changes its configuration wakes it.
-const ALONE: Duration = Duration::from_secs(1);
+const ALONE: Duration = Duration::from_secs(5);
 
 /// Starts the tasks. They end with [`Raft::shutdown`].
 pub(crate) fn start(raft: &Raft) {

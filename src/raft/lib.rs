@@ -8,10 +8,10 @@ use engine::{LogId, Proposal, ServerNode, StoredMembership, TypeConfig, term_of}
 use futures::future::BoxFuture;
 use log::LogStore;
 use machine::{Machine, Progress};
+use openraft::ServerState;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError as EngineError};
-use openraft::{ReadPolicy, ServerState};
 use parking_lot::Mutex;
 use restores::Restores;
 use snapshots::{Snapshots, StoredSnapshot};
@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tribune_state::{Command, Outcome, Store};
 use tribune_telemetry::metrics;
 use tribune_types::{Error, Index};
@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 pub mod archive;
 mod codec;
+mod confirmations;
 mod duties;
 mod engine;
 mod error;
@@ -38,6 +39,7 @@ mod log;
 mod machine;
 mod membership;
 mod net;
+mod proposals;
 mod recovery;
 mod restores;
 mod samples;
@@ -145,7 +147,8 @@ struct Inner {
     /// The rules in force.
     snapshot_rules: watch::Sender<SnapshotRules>,
     log: LogStore,
-    refusal: watch::Receiver<Option<String>>,
+    proposals: mpsc::UnboundedSender<proposals::Waiting>,
+    confirmations: mpsc::UnboundedSender<confirmations::Asker>,
     progress: Arc<Progress>,
     snapshots: Arc<Snapshots>,
     transport: Arc<dyn Transport>,
@@ -240,24 +243,6 @@ impl Raft {
         })
     }
 
-    /// Writes an entry. A leader that has lost its quorum cannot tell what becomes of it, and does not keep the writer waiting
-    /// until the quorum is back.
-    async fn write(&self, proposal: Proposal) -> Result<Outcome, Error> {
-        let mut refusal = self.0.refusal.clone();
-        if let Some(reason) = &*refusal.borrow() {
-            return Err(Error::new(reason.clone()));
-        }
-        tokio::select! {
-            biased;
-            written = self.0.engine.client_write(proposal) => written.map(|answer| answer.data).map_err(write_error),
-            refused = refusal.wait_for(Option::is_some) => {
-                let reason = refused.ok().and_then(|reason| reason.clone()).unwrap_or_else(|| "raft stopped".into());
-                Err(Error::new(format!("{reason} (this write may still take effect)")))
-            }
-            () = self.deposed() => Err(Error::new(LEADERSHIP_LOST)),
-        }
-    }
-
     /// Returns when this server has not led for some time.
     async fn deposed(&self) {
         let mut leadership = self.0.leadership.subscribe();
@@ -270,6 +255,11 @@ impl Raft {
                 return;
             }
         }
+    }
+
+    /// Returns after [`Raft::shutdown`].
+    async fn stopped(&self) {
+        let _ = self.0.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
     fn metrics<T>(&self, look: impl FnOnce(&Metrics) -> T) -> T {
@@ -336,15 +326,11 @@ impl Raft {
             if self.metrics(|metrics| only_voter(&metrics.membership_config, self.0.id)) && self.has_lease() {
                 return Ok(());
             }
-            match self.0.engine.ensure_linearizable(ReadPolicy::ReadIndex).await {
-                Ok(_) => Ok(()),
-                Err(EngineError::APIError(_)) => Err(Error::no_leader()),
-                Err(EngineError::Fatal(error)) => Err(Error::new(error.to_string())),
-            }
+            self.confirm().await
         })
     }
 
-    /// Waits until everything proposed before is applied here.
+    /// Waits until everything that is in the log is applied here.
     pub fn barrier(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move { self.0.engine.write_blank().await.map(drop).map_err(write_error) })
     }
@@ -529,6 +515,9 @@ impl Raft {
 
 /// What a writer hears whose entry may or may not be committed by the next leader.
 const LEADERSHIP_LOST: &str = "leadership lost while committing log";
+
+/// What is heard of a consensus that has ended.
+const STOPPED: &str = "raft stopped";
 
 fn parse_id(id: &str) -> Result<Uuid, Error> {
     Uuid::parse_str(id).map_err(|_| Error::new(format!("server id {id:?} is no UUID")))

@@ -266,61 +266,60 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut chunks = entries.ready_chunks(BATCH);
         let mut batch = Batch::default();
-        while let Some(chunk) = chunks.next().await {
-            for item in chunk {
-                let (Entry { log_id, payload }, responder) = item?;
-                if self.passes_over(log_id, &payload) {
-                    if let Some(responder) = responder {
-                        responder.send(Outcome::Done);
-                    }
-                    continue;
-                }
-                match payload {
-                    Payload::Normal(proposal) if proposal.kind == ProposalKind::Command => {
-                        let (command, refusal) = read(log_id.index, &proposal)?;
-                        batch.commands.push((log_id.index + self.offset, command));
-                        match (responder, refusal) {
-                            (Some(responder), Some(refusal)) => {
-                                responder.send(refusal);
-                                batch.responders.push(None);
-                            }
-                            (responder, _) => batch.responders.push(responder),
-                        }
-                        self.applied = Some(log_id);
-                        continue;
-                    }
-                    Payload::Normal(proposal) => {
-                        self.flush(&mut batch);
-                        let outcome = self.restore(log_id, proposal).await?;
-                        self.applied = Some(log_id);
-                        self.report();
-                        if let Some(responder) = responder {
-                            responder.send(outcome);
-                        }
-                        continue;
-                    }
-                    Payload::Membership(membership) => {
-                        self.membership = StoredMembership::new(Some(log_id), membership);
-                    }
-                    Payload::Blank => {}
-                }
-                // proposers of earlier commands hear first
+        while let Some(item) = entries.next().await {
+            if batch.commands.len() == BATCH {
                 self.flush(&mut batch);
-                self.applied = Some(log_id);
-                self.report();
+            }
+            let (Entry { log_id, payload }, responder) = item?;
+            if self.passes_over(log_id, &payload) {
                 if let Some(responder) = responder {
                     responder.send(Outcome::Done);
                 }
+                continue;
             }
+            match payload {
+                Payload::Normal(proposal) if proposal.kind == ProposalKind::Command => {
+                    let (command, refusal) = read(log_id.index, &proposal)?;
+                    batch.commands.push((log_id.index + self.offset, command));
+                    match (responder, refusal) {
+                        (Some(responder), Some(refusal)) => {
+                            responder.send(refusal);
+                            batch.responders.push(None);
+                        }
+                        (responder, _) => batch.responders.push(responder),
+                    }
+                    self.applied = Some(log_id);
+                    continue;
+                }
+                Payload::Normal(proposal) => {
+                    self.flush(&mut batch);
+                    let outcome = self.restore(log_id, proposal).await?;
+                    self.applied = Some(log_id);
+                    self.report();
+                    if let Some(responder) = responder {
+                        responder.send(outcome);
+                    }
+                    continue;
+                }
+                Payload::Membership(membership) => {
+                    self.membership = StoredMembership::new(Some(log_id), membership);
+                }
+                Payload::Blank => {}
+            }
+            // proposers of earlier commands hear first
             self.flush(&mut batch);
+            self.applied = Some(log_id);
             self.report();
+            if let Some(responder) = responder {
+                responder.send(Outcome::Done);
+            }
         }
+        self.flush(&mut batch);
         Ok(())
     }
 

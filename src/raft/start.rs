@@ -10,7 +10,7 @@ use super::machine::{Machine, Progress};
 use super::net::{Network, Transport};
 use super::restores::{ArchiveId, Others, Restores};
 use super::snapshots::{Position, Snapshots};
-use super::{Inner, Raft, RaftConfig, RaftError, duties, only_voter, recovery};
+use super::{Inner, Raft, RaftConfig, RaftError, confirmations, duties, only_voter, proposals, recovery};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, RaftLogReader, SnapshotPolicy};
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tribune_state::Store;
 use uuid::Uuid;
 
@@ -215,11 +215,14 @@ pub(crate) async fn start(
         .map_err(|error| refused(&error))?;
     let stop = watch::Sender::new(false);
     restores.connect(Others { transport: transport.clone(), metrics: engine.metrics(), id, stop: stop.subscribe() });
+    let (proposals, proposed) = mpsc::unbounded_channel();
+    let (confirmations, unconfirmed) = mpsc::unbounded_channel();
     let raft = Raft(Arc::new(Inner {
         metrics: engine.metrics(),
         engine,
         id,
-        refusal: log.refusal(),
+        proposals,
+        confirmations,
         log,
         progress,
         snapshots,
@@ -240,6 +243,8 @@ pub(crate) async fn start(
         config,
     }));
     duties::start(&raft);
+    tokio::spawn(proposals::run(raft.clone(), proposed));
+    tokio::spawn(confirmations::run(raft.clone(), unconfirmed));
     let initialized = raft.0.engine.is_initialized().await.map_err(|error| refused(&error))?;
     if !initialized && raft.0.config.bootstrap {
         let node = ServerNode { address: raft.0.config.address.clone() };

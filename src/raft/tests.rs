@@ -383,6 +383,44 @@ async fn an_isolated_leader_stops_leading_and_follows_when_it_is_back() {
 }
 
 #[tokio::test]
+async fn each_write_of_a_group_gets_its_own_outcome_also_when_others_go_away() {
+    let (raft, store) = alone(None).await;
+    // more than one group takes; every third compares with an index that its key has not
+    let write = |number: u64| {
+        let dir_ent =
+            DirEntry { key: number.to_string(), modify_index: u64::from(number % 3 == 1), ..DirEntry::default() };
+        raft.propose(Command::Kvs(KvRequest { op: KvOp::Cas, dir_ent, ..KvRequest::default() }))
+    };
+    let mut writes: Vec<_> = (0..1500).map(|number| (number, write(number))).collect();
+    for (_, write) in &mut writes {
+        assert!(futures::poll!(write).is_pending());
+    }
+    writes.retain(|(number, _)| number % 5 != 0);
+    for (number, write) in writes {
+        assert_eq!(write.await.unwrap(), Outcome::Bool(number % 3 != 1), "{number}");
+    }
+    assert_eq!(store.snapshot().key_count(), 1000);
+}
+
+#[tokio::test]
+async fn a_leader_without_a_quorum_tells_writes_in_its_log_from_those_behind_them_and_confirms_nothing() {
+    let cluster = Cluster::start().await;
+    let first = cluster.leader(&[]).await;
+    let raft = &cluster.members[first].raft;
+    cluster.write(first, "before", "1").await;
+    cluster.switch.isolated.lock().insert(cluster.id(first));
+    let last = raft.last_log_index();
+    let behind = async {
+        until("the first is in the log", || raft.last_log_index() > last).await;
+        raft.propose(set("behind", "1")).await
+    };
+    let (logged, behind, read) = tokio::join!(raft.propose(set("logged", "1")), behind, raft.verify_leader());
+    assert_eq!(logged.unwrap_err().text, LEADERSHIP_LOST);
+    assert_eq!((behind.unwrap_err(), read.unwrap_err()), (Error::no_leader(), Error::no_leader()));
+    assert_eq!(raft.last_log_index(), last + 1);
+}
+
+#[tokio::test]
 async fn leadership_can_be_handed_over() {
     let cluster = Cluster::start().await;
     let first = cluster.leader(&[]).await;

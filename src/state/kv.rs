@@ -31,9 +31,8 @@ fn held_key(session: &str, key: &str) -> super::key::Key {
 
 /// A copy that owns exactly its bytes, whatever buffer the request came in.
 fn compact(entry: &DirEntry) -> DirEntry {
-    let mut row = entry.clone();
-    row.value = Blob(Bytes::copy_from_slice(&entry.value.0));
-    row
+    let value = Blob(Bytes::copy_from_slice(&entry.value.0));
+    DirEntry { key: entry.key.clone(), value, session: entry.session.clone(), ..*entry }
 }
 
 impl Tables {

@@ -70,7 +70,7 @@ impl Store {
     /// Applies committed entries in order and publishes the result once. An entry that fails changes nothing.
     pub fn apply(&self, batch: &[(Index, Command)]) -> Vec<Outcome> {
         let _writing = self.writing.lock();
-        let mut writer = Writer { tables: Tables::clone(&self.root.load()), ..Default::default() };
+        let mut writer = Writer::over(Tables::clone(&self.root.load()));
         let outcomes = batch.iter().map(|(index, command)| writer.apply(*index, command)).collect();
         if !writer.delays.is_empty() {
             // Before the root, so that nobody sees a released lock without its delay.

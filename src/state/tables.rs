@@ -112,6 +112,12 @@ pub struct Writer {
 }
 
 impl Writer {
+    /// One that has changed nothing of these tables yet.
+    pub fn over(tables: Tables) -> Writer {
+        let (index, time, touched, peer, delays) = Default::default();
+        Writer { tables, index, time, touched, peer, delays }
+    }
+
     /// A table changed.
     pub fn move_table(&mut self, table: Table) {
         self.tables.indexes.set_table(table, self.index);

@@ -228,7 +228,7 @@ pub fn absent(op: &TxnOp) -> String {
 impl Snapshot {
     /// What would become of a transaction now; nothing is changed.
     pub fn txn_try(&self, ops: &[TxnOp]) -> TxnResponse {
-        Writer { tables: self.tables().clone(), ..Default::default() }.txn(ops)
+        Writer::over(self.tables().clone()).txn(ops)
     }
 
     /// Runs the reading operations of a transaction; a writing one is an error.

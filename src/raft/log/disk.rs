@@ -19,6 +19,7 @@ use crate::codec::{self, Reader};
 use crate::engine::{Entry, LogId, Vote};
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
@@ -40,6 +41,9 @@ const CACHE: u64 = 8 << 20;
 const LARGE: usize = 128 << 10;
 /// Records that one round of purging removes, so that commits do not wait long behind it.
 const PURGE_ROUND: usize = 256;
+/// With so many bytes free, the file system is asked again after this time and not before each write.
+const PLENTY: u64 = 4 << 30;
+const PLENTY_FOR: Duration = Duration::from_millis(100);
 
 pub(super) const VOTE: &[u8] = b"m/vote";
 pub(super) const PURGED: &[u8] = b"m/purged";
@@ -72,6 +76,8 @@ pub(crate) struct DiskLog {
     pub(super) purge_below: u64,
     /// An earlier commit failed; the database must be opened again.
     pub(super) failed: bool,
+    /// When [`PLENTY`] was last found free.
+    plenty: Cell<Option<Instant>>,
 }
 
 pub(super) fn sled_error(error: sled::Error) -> io::Error {
@@ -184,7 +190,8 @@ impl DiskLog {
         mark.lower(recovered.last).map_err(|error| RaftError::access(&dir.join("end"), error))?;
         let purge_below = recovered.purged.map_or(0, |purged| purged.index + 1);
         let shared = Arc::new(Shared { dir: dir.to_owned(), db: RwLock::new(Some(db)), young: RwLock::default() });
-        let mut log = DiskLog { shared, file, mark, journal, reserve, purge_below, failed: false };
+        let mut log =
+            DiskLog { shared, file, mark, journal, reserve, purge_below, failed: false, plenty: Cell::new(None) };
         // what a crash has cut short may not be continued by writes to come
         if let Err(error) = log.settle() {
             log.keeps_journal(&error);
@@ -381,7 +388,12 @@ impl LogBackend for DiskLog {
     }
 
     fn free(&self) -> u64 {
-        free_space(&self.shared.dir).unwrap_or(u64::MAX)
+        if self.plenty.get().is_some_and(|seen| seen.elapsed() < PLENTY_FOR) {
+            return PLENTY;
+        }
+        let free = free_space(&self.shared.dir).unwrap_or(u64::MAX);
+        self.plenty.set((free >= PLENTY).then(Instant::now));
+        free
     }
 
     fn source(&self) -> Arc<dyn LogSource> {

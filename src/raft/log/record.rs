@@ -69,7 +69,8 @@ fn encode(key: &Key, more: bool, count: u32, commit: Option<LogId>, body: &[u8])
 /// Packs consecutive entries into records.
 pub(crate) fn pack(entries: &[Entry], commit: Option<LogId>) -> Vec<(Key, Vec<u8>)> {
     let mut records = Vec::new();
-    let mut body = Vec::with_capacity(BODY_MAX);
+    let all: usize = entries.iter().map(|entry| codec::entry_size(entry) + 4).sum();
+    let mut body = Vec::with_capacity(all.min(BODY_MAX));
     let (mut first, mut count) = (0, 0);
     let mut close = |first: u64, count: u32, body: &mut Vec<u8>| {
         let parts = body.chunks(BODY_MAX).count();

@@ -279,6 +279,8 @@ async fn write<W: AsyncWrite + Unpin>(writer: &mut W, shared: &Shared, patience:
         shared.state.lock().take_out(&mut out);
         if out.is_empty() {
             shared.out.notified().await;
+            // a task that is woken runs next: without this each frame had a system call of its own, however many callers were ready
+            tokio::task::yield_now().await;
             continue;
         }
         // a peer that takes a byte now and then is blocked as well

@@ -286,6 +286,9 @@ seq_like!(
     SerializeTupleVariant serialize_field
 );
 
+/// Fields for which there is room from the beginning: those of a small request with the structs in it.
+const USUAL_FIELDS: usize = 16;
+
 /// A field in the buffer.
 struct Field {
     /// The first letters of its name as a number, which is compared at once.
@@ -312,6 +315,7 @@ impl Encoder<'_> {
     fn sorter(&mut self, expected: usize) -> Result<Sorter> {
         let start = self.out.len();
         header(self.out, 0x80, expected)?;
+        self.fields.reserve(if self.fields.is_empty() { USUAL_FIELDS } else { expected });
         Ok(Sorter { start, body: self.out.len(), first: self.fields.len(), expected })
     }
 
@@ -350,6 +354,7 @@ impl Encoder<'_> {
         if !fields.is_sorted_by(|a, b| order(a, b).is_le()) {
             fields.sort_by(order);
             self.sorted.clear();
+            self.sorted.reserve(out.len() - body);
             fields.iter().for_each(|field| self.sorted.extend_from_slice(&out[field.all.clone()]));
             out[body..].copy_from_slice(&self.sorted);
         }

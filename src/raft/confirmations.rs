@@ -1,0 +1,49 @@
+//! Reads that want the leadership confirmed share a round to the quorum: those that come while one is under way wait for the next, which
+//! begins after all of them were asked (Raft dissertation 6.4).
+
+use super::{Raft, STOPPED};
+use openraft::ReadPolicy;
+use openraft::errors::RaftError as EngineError;
+use tokio::sync::{mpsc, oneshot};
+use tribune_types::{Error, Result};
+
+/// Who waits for a round.
+pub(crate) type Asker = oneshot::Sender<Result<()>>;
+
+impl Raft {
+    /// Waits for a round that begins after now, and until everything committed before it is applied.
+    pub(crate) async fn confirm(&self) -> Result<()> {
+        let (asker, confirmed) = oneshot::channel();
+        self.0.confirmations.send(asker).map_err(|_| Error::new(STOPPED))?;
+        confirmed.await.unwrap_or_else(|_| Err(Error::new(STOPPED)))
+    }
+}
+
+/// Makes the rounds until the server stops.
+pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Asker>) {
+    let mut askers = Vec::new();
+    loop {
+        tokio::select! {
+            biased;
+            1.. = queue.recv_many(&mut askers, usize::MAX) => {}
+            () = raft.stopped() => return,
+        }
+        let confirmed = tokio::select! {
+            biased;
+            confirmed = raft.0.engine.ensure_linearizable(ReadPolicy::ReadIndex) => match confirmed {
+                Ok(_) => Ok(()),
+                Err(EngineError::APIError(_)) => Err(Error::no_leader()),
+                Err(EngineError::Fatal(error)) => Err(Error::new(error.to_string())),
+            },
+            // a round that nobody waits for any more keeps no other from beginning
+            () = all_gone(&mut askers) => Err(Error::no_leader()),
+        };
+        askers.drain(..).for_each(|asker| drop(asker.send(confirmed.clone())));
+    }
+}
+
+async fn all_gone(askers: &mut [Asker]) {
+    for asker in askers {
+        asker.closed().await;
+    }
+}
