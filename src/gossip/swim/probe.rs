@@ -166,6 +166,7 @@ impl Swim {
             return;
         }
         let Some(probe) = self.probe.take_if(|probe| probe.seq == ack.seq) else { return };
+        self.timers.cancel_probe(probe.seq);
         if probe.direct
             && let Some(node) = self.members.get(&probe.name)
         {

@@ -5,7 +5,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-/// Something to do at a time. Timers are not taken back: who handles one looks whether it still means something.
+/// Something to do at a time. Who handles one looks whether it still means something.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Timer {
     /// Start the next probe.
@@ -52,6 +52,12 @@ impl Timers {
     pub fn set(&mut self, at: Time, timer: Timer) {
         self.order += 1;
         self.heap.push(Reverse(Entry { at, order: self.order, timer }));
+    }
+
+    /// Takes back those of a probe that has its answer: an idle member would wake for nothing.
+    pub fn cancel_probe(&mut self, seq: u32) {
+        self.heap
+            .retain(|Reverse(entry)| !matches!(entry.timer, Timer::ProbeLate(of) | Timer::ProbeOver(of) if of == seq));
     }
 
     /// When the next one is due.
