@@ -20,7 +20,7 @@ use tribune_types::Result;
 
 /// Number of independently locked parts; a power of two.
 const SHARDS: usize = 16;
-/// Most entries of a shard.
+/// Most entries that a shard keeps between their uses.
 const SHARD_ENTRIES: usize = 256;
 /// Most bytes of the bodies of a shard.
 const SHARD_BYTES: usize = 4 << 20;
@@ -83,18 +83,10 @@ impl Entry {
     }
 }
 
-struct Slot {
-    /// Keeps the entry alive between uses; none for an entry with a large body.
-    kept: Option<Arc<Entry>>,
-    entry: Weak<Entry>,
+/// An entry that lives on between its uses.
+struct Kept {
+    entry: Arc<Entry>,
     bytes: usize,
-}
-
-impl Slot {
-    /// Nobody is using the entry now.
-    fn is_idle(&self) -> bool {
-        self.entry.strong_count() <= usize::from(self.kept.is_some())
-    }
 }
 
 /// The key is a good hash already.
@@ -113,27 +105,37 @@ impl Hasher for Identity {
     }
 }
 
+type ByHash<T> = HashMap<u64, T, BuildHasherDefault<Identity>>;
+
 #[derive(Default)]
 struct Shard {
-    slots: HashMap<u64, Slot, BuildHasherDefault<Identity>>,
+    /// All that anybody holds. There is one for each thing that is waited for, so no single request may have to look through them.
+    entries: ByHash<Weak<Entry>>,
+    /// How many of them lived when the others were last removed.
+    lived: usize,
+    kept: ByHash<Kept>,
     bytes: usize,
 }
 
 impl Shard {
-    fn remove(&mut self, hash: u64) {
-        if let Some(slot) = self.slots.remove(&hash) {
-            self.bytes -= slot.bytes;
-        }
+    fn release(&mut self, hash: u64) {
+        self.bytes -= self.kept.remove(&hash).map_or(0, |kept| kept.bytes);
     }
 
-    /// Drops idle entries, the longest unused first, until the shard is within its bounds.
-    fn shrink(&mut self) {
-        while self.slots.len() > SHARD_ENTRIES || self.bytes > SHARD_BYTES {
-            let age = |slot: &Slot| slot.kept.as_ref().map_or(0, |entry| entry.used.load(Ordering::Relaxed));
-            let oldest = self.slots.iter().filter(|(_, slot)| slot.is_idle()).min_by_key(|(_, slot)| age(slot));
-            let Some((&hash, _)) = oldest else { return };
-            self.remove(hash);
+    /// Keeps an entry, and releases the longest unused for it.
+    fn keep(&mut self, entry: Arc<Entry>, bytes: usize) {
+        while (self.kept.len() >= SHARD_ENTRIES || self.bytes + bytes > SHARD_BYTES)
+            && let Some(oldest) = self.kept.values().min_by_key(|kept| kept.entry.used.load(Ordering::Relaxed))
+        {
+            self.release(oldest.entry.hash);
         }
+        self.bytes += bytes;
+        self.kept.insert(entry.hash, Kept { entry, bytes });
+    }
+
+    fn remove_dead(&mut self) {
+        self.entries.retain(|_, entry| entry.strong_count() > 0);
+        self.lived = self.entries.len();
     }
 }
 
@@ -169,7 +171,7 @@ impl Cache {
     pub fn entry(&self, authorizer: &Authorizer, read: Box<dyn AnyRead>) -> Arc<Entry> {
         let hash = self.hasher.hash_one((read.digest(), authorizer));
         let now = self.clock.load(Ordering::Relaxed);
-        let found = self.shard(hash).read().slots.get(&hash).and_then(|slot| slot.entry.upgrade());
+        let found = self.shard(hash).read().entries.get(&hash).and_then(Weak::upgrade);
         if let Some(entry) = found.filter(|entry| entry.is_for(authorizer, &*read)) {
             entry.used.store(now, Ordering::Relaxed);
             return entry;
@@ -189,14 +191,14 @@ impl Cache {
     /// place, and the new entry lives as long as its users.
     fn insert(&self, new: Entry) -> Arc<Entry> {
         let mut shard = self.shard(new.hash).write();
-        if let Some(entry) = shard.slots.get(&new.hash).and_then(|slot| slot.entry.upgrade()) {
+        if let Some(entry) = shard.entries.get(&new.hash).and_then(Weak::upgrade) {
             return if entry.is_for(&new.authorizer, &*new.read) { entry } else { Arc::new(new) };
         }
-        let hash = new.hash;
+        if shard.entries.len() > 2 * shard.lived + SHARD_ENTRIES {
+            shard.remove_dead();
+        }
         let entry = Arc::new(new);
-        shard.remove(hash);
-        shard.slots.insert(hash, Slot { entry: Arc::downgrade(&entry), kept: Some(entry.clone()), bytes: 0 });
-        shard.shrink();
+        shard.entries.insert(entry.hash, Arc::downgrade(&entry));
         entry
     }
 
@@ -229,21 +231,15 @@ impl Cache {
         large.push((method, now + LARGE_FOR));
     }
 
-    /// Books the size of a new result.
+    /// Keeps an entry with its new result, unless that is too large.
     fn account(&self, entry: &Arc<Entry>, bytes: usize) {
         let mut shard = self.shard(entry.hash).write();
-        let Shard { slots, bytes: total } = &mut *shard;
-        let Some(slot) = slots.get_mut(&entry.hash) else { return };
-        if !std::ptr::eq(slot.entry.as_ptr(), Arc::as_ptr(entry)) {
+        if !shard.entries.get(&entry.hash).is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(entry))) {
             return;
         }
-        let kept = (bytes <= entry.read.about().kept_bytes).then(|| Arc::clone(entry));
-        let counted = if kept.is_some() { bytes } else { 0 };
-        *total = *total - slot.bytes + counted;
-        slot.bytes = counted;
-        slot.kept = kept;
-        if *total > SHARD_BYTES {
-            shard.shrink();
+        shard.release(entry.hash);
+        if bytes <= entry.read.about().kept_bytes {
+            shard.keep(Arc::clone(entry), bytes);
         }
     }
 
@@ -252,22 +248,50 @@ impl Cache {
         let now = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         for shard in &self.shards {
             let mut shard = shard.write();
-            let Shard { slots, bytes } = &mut *shard;
-            slots.retain(|_, slot| {
-                let unused =
-                    slot.kept.as_ref().is_none_or(|entry| entry.used.load(Ordering::Relaxed) + IDLE_SWEEPS <= now);
-                let keep = !(unused && slot.is_idle());
-                if !keep {
-                    *bytes -= slot.bytes;
-                }
-                keep
+            shard.kept.retain(|_, kept| {
+                Arc::strong_count(&kept.entry) > 1 || now < kept.entry.used.load(Ordering::Relaxed) + IDLE_SWEEPS
             });
-            slots.shrink_to_fit();
+            shard.bytes = shard.kept.values().map(|kept| kept.bytes).sum();
+            shard.remove_dead();
+            shard.entries.shrink_to_fit();
+            shard.kept.shrink_to_fit();
         }
     }
 
     /// Evaluations so far: what the answers have cost.
     pub fn evaluations(&self) -> u64 {
         self.evaluations.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Body, any_read};
+    use super::*;
+    use tribune_rpc::method::KvsGet;
+    use tribune_state::WatchSet;
+    use tribune_types::requests::KeyRequest;
+
+    fn asked(cache: &Cache, key: usize, body: &'static [u8]) -> Arc<Entry> {
+        let read = any_read::typed::<KvsGet>(KeyRequest { key: key.to_string(), ..KeyRequest::default() });
+        let entry = cache.entry(&Authorizer::manage(), read);
+        cache.get(&entry, || Ok(Evaluated::plain(1, WatchSet::none(), Body::Encoded(body.into())))).expect("a result");
+        entry
+    }
+
+    #[test]
+    fn what_is_waited_for_stays_shared_and_all_else_within_bounds() {
+        static LARGE: [u8; 100 << 10] = [0; _];
+        let cache = Cache::default();
+        let most = |of: fn(&Shard) -> usize| cache.shards.iter().map(|shard| of(&shard.read())).max().unwrap_or(0);
+        let waited = asked(&cache, 0, b"");
+        (1..30_000).for_each(|key| drop(asked(&cache, key, b"")));
+        assert_eq!(most(|shard| shard.kept.len()), SHARD_ENTRIES);
+        assert!(most(|shard| shard.entries.len()) < 4 * SHARD_ENTRIES);
+        (1..2000).for_each(|key| drop(asked(&cache, key, &LARGE)));
+        assert!((SHARD_BYTES / 2..=SHARD_BYTES).contains(&most(|shard| shard.bytes)));
+        (0..IDLE_SWEEPS).for_each(|_| cache.sweep());
+        assert_eq!((most(|shard| shard.entries.len()), most(|shard| shard.bytes)), (1, 0));
+        assert!(Arc::ptr_eq(&waited, &asked(&cache, 0, b"")));
     }
 }
