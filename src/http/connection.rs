@@ -2,9 +2,10 @@
 //!
 //! hyper holds 16 KiB of buffers for a connection, whatever happens on it. Who follows a service asks once and then waits for minutes, and
 //! there may be a hundred thousand of them. So as soon as a blocking query waits, hyper's side of an HTTP/1.1 connection is taken down, and only the
-//! socket and the query stay. The answer goes out through a new one, which reads a short request of our own first.
+//! socket and the query stay. The answer goes out through a new one, which reads a short request of our own first, and is taken down
+//! again when the answer is out: a hundred thousand answers then go through the same few buffers.
 
-use super::connection_times::Watched;
+use super::connection_times::{Requests, Watched};
 use super::layers::Answers;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
@@ -21,7 +22,7 @@ use std::error::Error;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::watch;
 
 /// Life of the listeners, announced to every connection.
@@ -49,6 +50,9 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// What is read before an answer that has been waited for, and the same for a connection that ends with it.
 const AGAIN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 const AGAIN_AND_CLOSE: &[u8] = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
+
+/// Bytes that most requests stay below.
+const USUAL_REQUEST: usize = 512;
 
 /// Serves the requests of a connection until it ends or the listeners are closed. Not an asynchronous function, which would keep room
 /// for its arguments twice.
@@ -87,6 +91,7 @@ where
                 return Either::Left(written());
             }
             if !may_wait(&request) {
+                *awaited.lock() = Awaited::Nothing;
                 return Either::Right(api.lock().call(request));
             }
             let closes = request.headers().get_all(CONNECTION).iter().any(says_close);
@@ -102,7 +107,7 @@ where
                 loop {
                     let ended_or_waiting = poll_fn(|cx| match connection.poll_unpin(cx) {
                         Poll::Ready(ended) => Poll::Ready(Some(ended)),
-                        Poll::Pending if awaited.lock().is_coming() && !requests.is_sending() => Poll::Ready(None),
+                        Poll::Pending if awaited.lock().needs_no_buffers(&requests) => Poll::Ready(None),
                         Poll::Pending => Poll::Pending,
                     });
                     tokio::select! {
@@ -123,8 +128,23 @@ where
                 }
                 taken_back(*connection)
             };
+            if matches!(*awaited.lock(), Awaited::Given) {
+                *awaited.lock() = Awaited::Nothing;
+                let goes_on = tokio::select! {
+                    biased;
+                    heard = stream.hear() => heard,
+                    _ = phase.wait_for(|phase| *phase != Phase::Open) => false,
+                };
+                if goes_on && now == Phase::Open {
+                    continue;
+                }
+                // the client may be gone already
+                let _ = stream.shutdown().await;
+                return Ok(());
+            }
             let (answer, closes) = loop {
                 tokio::select! {
+                    biased;
                     answered = answered() => break answered,
                     () = stream.closed() => return Ok(()),
                     changed = phase.wait_for(|phase| *phase != now) => match changed.map(|phase| *phase) {
@@ -134,7 +154,7 @@ where
                 }
             };
             *awaited.lock() = Awaited::Here(answer);
-            stream.put_back(if closes || now == Phase::Closing { AGAIN_AND_CLOSE } else { AGAIN });
+            stream.put_back(if closes || *phase.borrow() != Phase::Open { AGAIN_AND_CLOSE } else { AGAIN });
         }
     })
 }
@@ -210,11 +230,18 @@ enum Awaited<B> {
     Coming { answer: BoxFuture<'static, Response<B>>, closes: bool },
     /// It is about to be written.
     Here(Response<B>),
+    /// It has been handed to hyper, and nothing was asked since.
+    Given,
 }
 
 impl<B> Awaited<B> {
-    fn is_coming(&self) -> bool {
-        matches!(self, Awaited::Coming { .. })
+    /// hyper has nothing to do until the answer is there, or the next request.
+    fn needs_no_buffers(&self, requests: &Requests) -> bool {
+        match self {
+            Awaited::Coming { .. } => !requests.is_sending(),
+            Awaited::Given => requests.is_idle(),
+            Awaited::Nothing | Awaited::Here(_) => false,
+        }
     }
 
     /// The answer, and whether the connection ends with it.
@@ -225,7 +252,10 @@ impl<B> Awaited<B> {
             return Poll::Ready(answered);
         }
         match std::mem::take(self) {
-            Awaited::Here(answer) => Poll::Ready((answer, false)),
+            Awaited::Here(answer) => {
+                *self = Awaited::Given;
+                Poll::Ready((answer, false))
+            }
             _ => Poll::Pending,
         }
     }
@@ -242,6 +272,20 @@ impl<S: AsyncRead + Unpin> Rewound<S> {
         if !bytes.is_empty() {
             self.before = [bytes, &self.before].concat().into();
         }
+    }
+
+    /// Waits until there is something to read, without memory for it; false when nothing will come.
+    fn hear(&mut self) -> impl Future<Output = bool> {
+        poll_fn(|cx| {
+            if self.before.is_empty() {
+                let mut room = [0; USUAL_REQUEST];
+                let mut read = ReadBuf::new(&mut room);
+                if ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read)).is_ok() {
+                    self.put_back(read.filled());
+                }
+            }
+            Poll::Ready(!self.before.is_empty())
+        })
     }
 
     /// Reads as much as tells whether it begins with `expected`, and puts that back.
@@ -320,7 +364,7 @@ mod tests {
     use super::*;
     use http_body_util::Full;
     use std::sync::Arc;
-    use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+    use tokio::io::{DuplexStream, duplex};
     use tokio::sync::mpsc;
     use tokio::task::JoinHandle;
     use tower::service_fn;
@@ -383,6 +427,37 @@ mod tests {
         let (_, answer) = served.requests.recv().await.expect("a request");
         answer.send("three").await.expect("it waits");
         served.reads("\r\nconnection: close\r\n").await;
+        served.ended.await.expect("a task").expect("a clean end");
+    }
+
+    #[tokio::test]
+    async fn after_an_answer_that_was_waited_for_any_request_may_follow_in_any_pieces() {
+        let mut served = Served::new();
+        let next = format!("GET /{} HTTP/1.1\r\n\r\n", "b".repeat(USUAL_REQUEST));
+        // more than the connection takes at once
+        let long = &*format!("{}end", "x".repeat(3000)).leak();
+        for cut in [0, 1, 100, next.len() - 1, next.len()] {
+            let (early, late) = next.as_bytes().split_at(cut);
+            served.client.write_all(b"GET /a?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
+            let (_, answer) = served.requests.recv().await.expect("a request");
+            served.client.write_all(early).await.expect("sent");
+            answer.send(long).await.expect("it waits");
+            served.reads(long).await;
+            served.client.write_all(late).await.expect("sent");
+            let (seen, answer) = served.requests.recv().await.expect("a request");
+            assert_eq!(seen.len(), 1 + USUAL_REQUEST);
+            answer.send("next").await.expect("it waits");
+            served.reads("next").await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_rests_after_its_answer_ends_at_a_stop() {
+        let mut served = Served::new();
+        served.client.write_all(b"GET /?index=1 HTTP/1.1\r\n\r\n").await.expect("sent");
+        served.requests.recv().await.expect("a request").1.send("last").await.expect("it waits");
+        served.reads("last").await;
+        served.phase.send_replace(Phase::Closing);
         served.ended.await.expect("a task").expect("a clean end");
     }
 

@@ -46,6 +46,7 @@ pub struct Requests {
     under_way: AtomicUsize,
     unread: AtomicBool,
     sending: AtomicBool,
+    ending: AtomicBool,
 }
 
 impl Requests {
@@ -59,6 +60,11 @@ impl Requests {
     /// Something has been written that the client has yet to make room for.
     pub fn is_sending(&self) -> bool {
         self.sending.load(Relaxed)
+    }
+
+    /// All answers are out, and the connection stays for more.
+    pub fn is_idle(&self) -> bool {
+        self.under_way.load(Relaxed) == 0 && !self.is_sending() && !self.ending.load(Relaxed)
     }
 
     /// Notes that the connection ends while its client still sends.
@@ -303,6 +309,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.last.is_none() {
+            this.requests.ending.store(true, Relaxed);
             let ended = Pin::new(&mut this.stream).poll_shutdown(cx);
             ready!(this.watch_write(cx, ended))?;
             this.last = Some(Instant::now() + this.times.last);
