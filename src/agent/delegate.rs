@@ -5,9 +5,11 @@ use super::client::Client;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use tribune_rpc::{Archive, SnapshotReply, SnapshotRequest};
-use tribune_server::{Answer, AnyRead, Body, Encoded, Encoding, Endpoint, ReadEndpoint, Server, Shared, any_read};
+use tribune_server::{
+    Answer, AnyRead, Body, Encoded, Encoding, Endpoint, ReadEndpoint, Server, Shared, Standing, any_read,
+};
 use tribune_telemetry::metrics;
-use tribune_types::{Error, Result};
+use tribune_types::{Error, QueryMeta, Result};
 
 static CLIENT_RPC: metrics::Counter = metrics::Counter::new("client.rpc");
 static CLIENT_RPC_FAILED: metrics::Counter = metrics::Counter::new("client.rpc.failed");
@@ -67,6 +69,16 @@ impl Agent {
             Delegate::Server(server) => Box::pin(server.ask(read).inspect_err(count_failure)),
             Delegate::Client(client) => client.ask(read),
         }
+    }
+
+    /// See [`Server::answer_standing`]. A client agent cannot tell whether an answer still stands.
+    pub fn answer_standing(&self, read: &dyn AnyRead) -> Option<(Answer<Body>, Standing)> {
+        self.server()?.answer_standing(read).inspect(|_| CLIENT_RPC.add(1))
+    }
+
+    /// See [`Server::repeat`].
+    pub fn repeat(&self, standing: &Standing) -> Option<QueryMeta> {
+        self.server()?.repeat(standing).inspect(|_| CLIENT_RPC.add(1))
     }
 
     /// Calls a read method and encodes its answer; equal reads share one evaluation and one body.

@@ -11,8 +11,9 @@ use tribune_rpc::method::{
     CatalogListNodes, CatalogNodeServices, CatalogServiceNodes, CatalogVirtualIpForService, HealthServiceNodes,
     PreparedQueryExecute, PreparedQueryList,
 };
+use tribune_server::{ReadEndpoint, any_read};
 use tribune_types::prepared_query::{PreparedQueryExecuteRequest, PreparedQueryExecuteResponse};
-use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, NodeRequest, ReadRequest, ServiceRequest};
+use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, NodeRequest, ServiceRequest};
 use tribune_types::{ErrorKind, Node, QueryOptions, QuerySource, Result};
 
 /// Lookups through an agent; settings follow its reloads.
@@ -58,39 +59,38 @@ impl AgentSource {
         }
     }
 
-    /// A question for all rows of a datacenter.
-    fn whole(&self, datacenter: &str) -> DcRequest {
-        let query = self.options(&self.settings());
-        DcRequest { datacenter: datacenter.to_owned(), query, ..DcRequest::default() }
+    /// All rows of a datacenter; empty is the own one.
+    async fn whole<M: ReadEndpoint<Args = DcRequest>>(&self, datacenter: &str) -> Result<Arc<M::Reply>> {
+        let args = |query| DcRequest { datacenter: datacenter.to_owned(), query, ..DcRequest::default() };
+        self.fresh_enough::<M>(&self.settings(), args).await
     }
 
-    /// Reads through the agent's cache when that is configured (`dns_config.use_cache`).
-    async fn read<M>(&self, args: M::Args) -> Result<Arc<M::Reply>>
-    where
-        M: tribune_server::ReadEndpoint,
-        M::Args: ReadRequest,
-    {
-        if args.options().use_cache {
-            return self.agent.cached::<M>(args).await.map(|(value, _)| value.shared().body);
+    /// Reads through the agent's cache when that is configured (`dns_config.use_cache`). `args` makes the request, each time that one is needed.
+    async fn read<M: ReadEndpoint>(&self, args: impl Fn(QueryOptions) -> M::Args) -> Result<Arc<M::Reply>> {
+        let settings = self.settings();
+        if settings.dns.use_cache {
+            let cached = Box::pin(self.agent.cached::<M>(args(self.options(&settings))));
+            return cached.await.map(|(value, _)| value.shared().body);
         }
-        self.fresh_enough::<M>(args).await
+        self.fresh_enough::<M>(&settings, args).await
     }
 
     /// Asks again without `stale` when the answer is older than allowed.
-    async fn fresh_enough<M>(&self, mut args: M::Args) -> Result<Arc<M::Reply>>
-    where
-        M: tribune_server::ReadEndpoint,
-        M::Args: ReadRequest,
-    {
-        let answer = self.agent.call_shared::<M>(args.clone()).await?;
-        let options = args.options_mut();
-        let limit = options.max_stale_duration;
-        if options.allow_stale && !limit.is_zero() && answer.meta.last_contact > limit {
+    async fn fresh_enough<M: ReadEndpoint>(
+        &self,
+        settings: &Settings,
+        args: impl Fn(QueryOptions) -> M::Args,
+    ) -> Result<Arc<M::Reply>> {
+        let ask = |allow_stale| {
+            self.agent.ask(any_read::typed::<M>(args(QueryOptions { allow_stale, ..self.options(settings) })))
+        };
+        let mut answer = ask(settings.dns.allow_stale).await?;
+        let limit = settings.dns.max_stale;
+        if settings.dns.allow_stale && !limit.is_zero() && answer.meta.last_contact > limit {
             tracing::warn!(target: "agent.dns", "Query results too stale, re-requesting");
-            options.allow_stale = false;
-            return Ok(self.agent.call_shared::<M>(args).await?.body);
+            answer = ask(false).await?;
         }
-        Ok(answer.body)
+        Ok(answer.body.into_reply())
     }
 }
 
@@ -113,7 +113,7 @@ impl Source for AgentSource {
         tag: Option<&str>,
         endpoints: Endpoints,
     ) -> Result<Arc<IndexedCheckServiceNodes>> {
-        let args = ServiceRequest {
+        let args = |query| ServiceRequest {
             datacenter: place.datacenter.to_owned(),
             peer_name: place.peer.to_owned(),
             service_name: name.to_owned(),
@@ -121,7 +121,7 @@ impl Source for AgentSource {
             tag_filter: tag.is_some(),
             connect: endpoints == Endpoints::Connect,
             ingress: endpoints == Endpoints::Ingress,
-            query: self.options(&self.settings()),
+            query,
             ..ServiceRequest::default()
         };
         self.read::<HealthServiceNodes>(args).await
@@ -179,11 +179,11 @@ impl Source for AgentSource {
     }
 
     async fn node(&self, place: Place<'_>, name: &str) -> Result<Option<Arc<Node>>> {
-        let args = NodeRequest {
+        let args = |query| NodeRequest {
             datacenter: place.datacenter.to_owned(),
             peer_name: place.peer.to_owned(),
             node: name.to_owned(),
-            query: self.options(&self.settings()),
+            query,
             ..NodeRequest::default()
         };
         let reply = self.read::<CatalogNodeServices>(args).await?;
@@ -192,7 +192,7 @@ impl Source for AgentSource {
 
     async fn has_nodes_below(&self, datacenter: &str, name: &str) -> Result<bool> {
         let list = async {
-            let reply = self.fresh_enough::<CatalogListNodes>(self.whole(datacenter)).await?;
+            let reply = self.whole::<CatalogListNodes>(datacenter).await?;
             Ok(reply.nodes.iter().map(|node| node.node.clone()).collect::<Vec<_>>())
         };
         self.nodes.has(datacenter, name, list).await
@@ -200,25 +200,20 @@ impl Source for AgentSource {
 
     async fn has_queries_below(&self, datacenter: &str, name: &str) -> Result<bool> {
         let list = async {
-            let reply = self.fresh_enough::<PreparedQueryList>(self.whole(datacenter)).await?;
+            let reply = self.whole::<PreparedQueryList>(datacenter).await?;
             Ok(reply.queries.iter().map(|query| query.name.clone()).collect::<Vec<_>>())
         };
         self.queries.has(datacenter, name, list).await
     }
 
     async fn node_by_address(&self, address: IpAddr) -> Result<Option<Arc<Node>>> {
-        let args = DcRequest { query: self.options(&self.settings()), ..DcRequest::default() };
-        let reply = self.fresh_enough::<CatalogListNodes>(args).await?;
+        let reply = self.whole::<CatalogListNodes>("").await?;
         Ok(reply.nodes.iter().find(|node| node.address.parse() == Ok(address)).cloned())
     }
 
     async fn service_by_address(&self, address: IpAddr) -> Result<Option<(String, String)>> {
-        let args = ServiceRequest {
-            service_address: address.to_string(),
-            query: self.options(&self.settings()),
-            ..ServiceRequest::default()
-        };
-        let reply = self.fresh_enough::<CatalogServiceNodes>(args).await?;
+        let args = |query| ServiceRequest { service_address: address.to_string(), query, ..ServiceRequest::default() };
+        let reply = self.fresh_enough::<CatalogServiceNodes>(&self.settings(), args).await?;
         let found = reply.service_nodes.iter().find(|row| row.service_address.parse() == Ok(address));
         Ok(found.map(|row| (row.service_name.clone(), row.datacenter.clone())))
     }

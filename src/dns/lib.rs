@@ -1,7 +1,7 @@
 //! The DNS server: names to lookups to records (`spec/dns.md`).
 //!
 //! `listen` owns sockets, `packets` what comes and goes by UDP, `name` the grammar, `resolve` the lookups, `hosts` the host
-//! names they lead to, `records` what they turn into, `reply` and `message` what of it goes out, `recursor` everything
+//! names they lead to, `records` what they turn into, `reply` and `message` what of it goes out, `wire` its bytes, `recursor` everything
 //! outside our domains; `source` is the one window to the catalog.
 
 #![recursion_limit = "256"]
@@ -23,6 +23,7 @@ mod settings;
 mod source;
 #[cfg(test)]
 mod tests;
+mod wire;
 
 pub use catalog::AgentSource;
 pub use listen::{answer_packet, open, serve};

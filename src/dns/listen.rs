@@ -3,10 +3,10 @@
 use super::catalog::AgentSource;
 use super::message::{self, HEADER, bare_header};
 use super::packets::{Asker, Packets};
-use super::recursor;
 use super::reply::Reply;
 use super::resolve::{self, Outcome, Query};
 use super::source::Source;
+use super::{records, recursor};
 use hickory_proto::op::ResponseCode;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::server::Request;
@@ -82,13 +82,15 @@ async fn until_stopped(mut tasks: JoinSet<()>, mut stop: watch::Receiver<bool>) 
 }
 
 async fn udp_loop<S: Source>(packets: Arc<Packets>, source: S, waiting: Arc<Semaphore>) {
-    let (mut room, mut questions) = (Packets::room(), Vec::new());
+    let (mut room, mut questions, mut answers) = (Packets::room(), Vec::new(), Vec::new());
+    // each question holds it, and this count is shared with no other loop
+    let source = Arc::new(source);
     while packets.receive(&mut room, &mut questions).await.is_ok() {
         for (packet, asker) in questions.drain(..) {
             let source = source.clone();
-            let mut answer = Box::pin(async move { answer(&source, packet, asker.client, Protocol::Udp).await });
+            let mut answer = Box::pin(async move { answer(&*source, packet, asker.client, Protocol::Udp).await });
             match futures::poll!(&mut answer) {
-                Poll::Ready(Some(bytes)) => send(&packets, &bytes, asker).await,
+                Poll::Ready(Some(bytes)) => answers.push((bytes, asker)),
                 Poll::Ready(None) => {}
                 Poll::Pending => {
                     let Ok(permit) = waiting.clone().try_acquire_owned() else {
@@ -104,6 +106,10 @@ async fn udp_loop<S: Source>(packets: Arc<Packets>, source: S, waiting: Arc<Sema
                     });
                 }
             }
+        }
+        let sent = packets.send_together(&answers);
+        for (bytes, asker) in answers.drain(..).skip(sent) {
+            send(&packets, &bytes, asker).await;
         }
         tokio::task::yield_now().await;
     }
@@ -189,17 +195,17 @@ pub(super) async fn answer<S: Source>(
         return Some(bare_header(request.as_slice(), ResponseCode::FormErr));
     };
     let name = question.original().name().clone();
-    let text = name.to_ascii().trim_end_matches('.').to_owned();
+    let text = records::text(&name);
     let client_ip = message::subnet(&request).map_or(client.ip(), |subnet| subnet.addr());
     let query = Query { name, text, kind: question.query_type(), edns: request.edns.is_some(), client: client_ip };
     let settings = source.settings();
     let udp = protocol == Protocol::Udp;
-    let outcome = resolve::answer(source, &query).await;
+    let outcome = resolve::answer(source, &settings, &query).await;
     let bytes = match outcome {
         Outcome::Answer(reply) => message::encode(&request, &settings, reply, udp, true),
         Outcome::Refused => message::refused(&request, &settings),
         Outcome::NotImplemented => message::encode(&request, &settings, Reply::code(ResponseCode::NotImp), udp, true),
-        Outcome::Recurse { exists } => match recursor::forward(&settings, request.as_slice(), udp).await {
+        Outcome::Recurse { exists } => match Box::pin(recursor::forward(&settings, request.as_slice(), udp)).await {
             Some(mut bytes) => {
                 if exists && bytes[3] & 15 == ResponseCode::NXDomain.low() {
                     bytes[3] &= !15;

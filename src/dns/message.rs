@@ -2,10 +2,10 @@
 
 use super::reply::{Reply, keep_first};
 use super::settings::Settings;
-use hickory_proto::op::{Edns, LowerQuery, Metadata, ResponseCode, emit_message_parts};
+use super::wire::Writer;
+use hickory_proto::op::{Edns, Header, HeaderCounts, Metadata, ResponseCode};
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{Record, RecordType};
-use hickory_proto::serialize::binary::{BinEncoder, NameEncoding};
 use hickory_server::server::Request;
 
 /// Bytes of a header.
@@ -20,8 +20,6 @@ const MAX_UDP_SIZE: u16 = 65_507;
 const MAX_TCP_ANSWERS: usize = 4096;
 /// Most SRV answers over TCP.
 const MAX_TCP_SRV_ANSWERS: usize = 1024;
-/// Most bytes of a name.
-const MAX_NAME: u16 = 255;
 /// The TC bit in the third byte of a header.
 const TRUNCATED: u8 = 2;
 
@@ -151,31 +149,25 @@ impl Draft<'_> {
 
     /// The message, or none when it would be larger than the client takes.
     fn emit(&self, answers: &[Record], authorities: &[Record], additionals: &[&Record]) -> Option<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(usize::from(MIN_UDP_SIZE));
-        let mut encoder = BinEncoder::new(&mut bytes);
-        // a name is written in full before it becomes a pointer to an earlier one
-        encoder.set_max_size(self.size.saturating_add(MAX_NAME));
-        if self.settings.dns.disable_compression {
-            encoder.set_name_encoding(NameEncoding::Uncompressed);
+        let questions = self.request.queries.queries();
+        let count = |records: usize| u16::try_from(records).ok();
+        let counts = HeaderCounts {
+            queries: count(questions.len())?,
+            answers: count(answers.len())?,
+            authorities: count(authorities.len())?,
+            additionals: count(additionals.len() + usize::from(self.edns.is_some()))?,
+        };
+        let fits = |writer: &Writer| writer.bytes.len() <= usize::from(self.size);
+        let mut writer = Writer::new(!self.settings.dns.disable_compression);
+        writer.part(&Header { metadata: self.metadata, counts }).ok()?;
+        questions.iter().for_each(|question| writer.question(question.original()));
+        for record in answers.iter().chain(authorities).chain(additionals.iter().copied()) {
+            writer.record(record).ok().filter(|()| fits(&writer))?;
         }
-        // the question as a name and not as bytes: all others then point to it
-        let header = emit_message_parts(
-            &self.metadata,
-            &mut self.request.queries.queries().iter().map(LowerQuery::original),
-            &mut answers.iter(),
-            &mut authorities.iter(),
-            &mut additionals.iter().copied(),
-            self.edns.as_ref(),
-            None,
-            &mut encoder,
-        );
-        match header {
-            Ok(header) => (!header.metadata.truncation && bytes.len() <= usize::from(self.size)).then_some(bytes),
-            Err(error) => {
-                tracing::error!(target: "agent.dns", error = %error, "the answer could not be encoded");
-                None
-            }
+        if let Some(edns) = &self.edns {
+            writer.part(edns).ok()?;
         }
+        fits(&writer).then_some(writer.bytes)
     }
 }
 

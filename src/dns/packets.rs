@@ -3,13 +3,14 @@
 //! On a machine with several addresses the system chooses one of them for the answer of a socket that listens on all, and
 //! clients drop what comes from another than they asked.
 //!
-//! One call to the system takes all packets that wait, up to [`BATCH`], and also tells that there are no more.
+//! One call to the system takes all packets that wait, up to [`BATCH`], and also tells that there are no more; one more sends their answers.
 
 use nix::libc;
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, MultiHeaders, RecvMsg, SockaddrStorage, recvmmsg, sendmsg,
     setsockopt, sockopt,
 };
+use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
@@ -78,6 +79,20 @@ impl Packets {
             }
         }
         Ok(())
+    }
+
+    /// Sends the first of these answers with one call to the system, and says how many. The others are for [`Packets::send`], which waits for
+    /// room, tells of errors, and can name the address that an answer leaves from.
+    pub fn send_together(&self, answers: &[(Vec<u8>, Asker)]) -> usize {
+        if self.has_many || answers.len() < 2 {
+            return 0;
+        }
+        let parts = answers
+            .iter()
+            .map(|(bytes, to)| (SocketAddrAny::from(to.client), [IoSlice::new(bytes)], SendAncillaryBuffer::default()));
+        let mut parts: Vec<_> = parts.collect();
+        let messages = parts.iter_mut().map(|(to, bytes, control)| MMsgHdr::new_with_addr(to, bytes, control));
+        sendmmsg(&self.socket, &mut messages.collect::<Vec<_>>(), SendFlags::DONTWAIT).unwrap_or(0)
     }
 
     /// Sends an answer.
@@ -177,6 +192,17 @@ mod tests {
                 assert_eq!(received.await.expect("from the address that was asked").expect("a packet"), 6);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn answers_go_out_together_up_to_one_that_cannot() {
+        let socket = sockets::udp(SocketAddr::from(([127, 0, 0, 1], 0)), &[]).expect("a socket");
+        let packets = Packets::new(socket).expect("an address");
+        let clients = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"));
+        let to = |client: usize| Asker { client: clients[client].local_addr().expect("bound"), asked: None };
+        let answers = [(vec![0], to(0)), (vec![0; 2], to(1)), (vec![0; LARGEST], to(0)), (vec![0], to(1))];
+        assert_eq!(packets.send_together(&answers), 2);
+        assert_eq!(clients.each_ref().map(|client| client.recv(&mut [0; 9]).expect("an answer")), [1, 2]);
     }
 
     #[tokio::test]

@@ -3,9 +3,14 @@
 use super::settings::Settings;
 use hickory_proto::rr::rdata::{A, AAAA, CNAME, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use hickory_proto::serialize::binary::BinDecodable;
+use smallvec::SmallVec;
 use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tribune_types::{CheckServiceNode, CheckStatus, Node, NodeService, wan};
+
+/// Most bytes of a label (RFC 1035 2.3.4).
+const MAX_LABEL: u8 = 63;
 
 /// The address chosen for an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,10 +33,32 @@ pub fn name(text: &str) -> Option<Name> {
 
 /// [`name`] of several parts with dots between them.
 pub fn name_of(parts: &[&str]) -> Option<Name> {
-    let labels = parts.iter().flat_map(|part| part.split('.')).filter(|label| !label.is_empty());
-    let mut name = Name::from_labels(labels.map(str::as_bytes)).ok()?;
-    name.set_fqdn(true);
-    Some(name)
+    // by way of its bytes in a message: `Name::from_labels` makes several lists on its way
+    let mut bytes = SmallVec::<[u8; 64]>::new();
+    for part in parts {
+        for label in part.as_bytes().split(|letter| *letter == b'.').filter(|label| !label.is_empty()) {
+            bytes.push(u8::try_from(label.len()).ok().filter(|length| *length <= MAX_LABEL)?);
+            bytes.extend_from_slice(label);
+        }
+    }
+    bytes.push(0);
+    Name::from_bytes(&bytes).ok()
+}
+
+/// A name as text, without the final dot.
+pub fn text(name: &Name) -> String {
+    let mut text = String::with_capacity(name.len());
+    for label in name {
+        let is_plain = |letter: &u8| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'_');
+        if label.starts_with(b"-") || !label.iter().all(is_plain) {
+            // it has escapes
+            return name.to_ascii().trim_end_matches('.').to_owned();
+        }
+        text.extend(label.iter().copied().map(char::from));
+        text.push('.');
+    }
+    text.pop();
+    text
 }
 
 /// An A or AAAA record; `None` when the family does not fit the question.
@@ -185,9 +212,9 @@ pub fn endpoint<'a>(row: &'a CheckServiceNode, question: &str, kind: RecordType,
 
 /// `<hex>.addr.<dc>.<domain>` of an address.
 pub fn hex_name(ip: IpAddr, datacenter: &str, domain: &str) -> Option<Name> {
-    let hex: String = match ip {
-        IpAddr::V4(v4) => v4.octets().iter().map(|byte| format!("{byte:02x}")).collect(),
-        IpAddr::V6(v6) => v6.octets().iter().map(|byte| format!("{byte:02x}")).collect(),
+    let hex = match ip {
+        IpAddr::V4(v4) => format!("{:08x}", v4.to_bits()),
+        IpAddr::V6(v6) => format!("{:032x}", v6.to_bits()),
     };
     name_of(&[&hex, "addr", datacenter, domain])
 }
@@ -301,6 +328,19 @@ mod tests {
                 NodeService { address: "10.0.0.2".to_owned(), port: 80, tagged_addresses, ..NodeService::default() };
             assert_eq!((service_address(&service, kind, true), port(&service, true)), (address, expected), "{kind}");
             assert_eq!((service_address(&service, kind, false), port(&service, false)), ("10.0.0.2", 80), "{kind}");
+        }
+    }
+
+    #[test]
+    fn names_have_their_bounds_and_read_as_hickory_shows_them() {
+        for given in ["", "a", "_Web._tcp.dc-1.consul", "-a.b", "*.a b.ü", &"a".repeat(63)] {
+            let name = name(given).expect("a name");
+            assert_eq!(text(&name), name.to_ascii().trim_end_matches('.'));
+        }
+        assert!(name(&"a.".repeat(127)).is_some());
+        // a length of 192 would be read as a pointer
+        for given in ["a".repeat(64), "a".repeat(192), "a".repeat(257), "a.".repeat(128)] {
+            assert_eq!(name(&given), None);
         }
     }
 

@@ -1,8 +1,8 @@
 //! The records of an answer, and which of them are left when there is no room for all (`spec/dns.md` 9).
 
+use foldhash::HashSet;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use std::collections::HashSet;
 
 /// Records of an answer.
 #[derive(Debug, Default)]

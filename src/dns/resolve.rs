@@ -1,10 +1,13 @@
 //! One question in, one reply out: dispatch by zone and lookup (`spec/dns.md` 2-7, 12).
+//!
+//! Most questions are for the instances of a service. What only the others need is in boxes, so that these do not carry room for it.
 
 use super::name::{self, Lookup, QueryName};
 use super::records::{self, Endpoint};
 use super::reply::Reply;
 use super::settings::Settings;
 use super::source::{Endpoints, Place, Source, is_below};
+use foldhash::{HashSet, HashSetExt};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{NS, PTR};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -55,9 +58,8 @@ const MAX_NAME_SERVERS: usize = 3;
 const SERVERS: &str = "consul";
 
 /// Answers a question.
-pub async fn answer<S: Source>(source: &S, query: &Query) -> Outcome {
-    let settings = source.settings();
-    let lookups = Lookups { source, settings: &settings, query, depth: 0 };
+pub async fn answer<S: Source>(source: &S, settings: &Arc<Settings>, query: &Query) -> Outcome {
+    let lookups = Lookups { source, settings, query, depth: 0 };
     let domains = [settings.domain.as_str(), settings.alt_domain.as_str()];
     let started = Instant::now();
     if let Some((left, domain)) = name::split_domain(&query.text, &domains) {
@@ -66,7 +68,7 @@ pub async fn answer<S: Source>(source: &S, query: &Query) -> Outcome {
         return outcome;
     }
     if name::split_domain(&query.text, &["arpa"]).is_some() {
-        let outcome = lookups.reverse().await;
+        let outcome = Box::pin(lookups.reverse()).await;
         PTR_QUERY.since(started);
         return outcome;
     }
@@ -86,8 +88,8 @@ impl<S: Source> Lookups<'_, S> {
     /// The answer to a name below `domain`. One without records always has the SOA: by that resolvers know that it is final.
     pub(super) async fn in_domain(&self, left: &str, domain: &str) -> Outcome {
         let mut reply = match self.query.kind {
-            RecordType::SOA if left.is_empty() => self.start_of_authority(domain).await,
-            RecordType::NS if left.is_empty() => self.name_servers(domain).await,
+            RecordType::SOA if left.is_empty() => Box::pin(self.start_of_authority(domain)).await,
+            RecordType::NS if left.is_empty() => Box::pin(self.name_servers(domain)).await,
             RecordType::AXFR => return Outcome::NotImplemented,
             _ => match name::parse(left) {
                 Some(question) => self.dispatch(question, domain).await,
@@ -119,10 +121,10 @@ impl<S: Source> Lookups<'_, S> {
             Lookup::Service { name, tag } => service(name, tag, Endpoints::Plain).await,
             Lookup::Connect { name } => service(name, None, Endpoints::Connect).await,
             Lookup::Ingress { name } => service(name, None, Endpoints::Ingress).await,
-            Lookup::Node { name } => self.node(place, &name).await,
+            Lookup::Node { name } => Box::pin(self.node(place, &name)).await,
             Lookup::Addr { hex } => self.hex_address(&hex, domain),
-            Lookup::Virtual { name } => self.virtual_address(&question.peer, &name).await,
-            Lookup::Query { name } => self.prepared_query(datacenter, &name, domain).await,
+            Lookup::Virtual { name } => Box::pin(self.virtual_address(&question.peer, &name)).await,
+            Lookup::Query { name } => Box::pin(self.prepared_query(datacenter, &name, domain)).await,
             Lookup::Branch => self.branch(datacenter).await,
         }
     }
@@ -274,27 +276,22 @@ impl<S: Source> Lookups<'_, S> {
             0 => usize::MAX,
             limit => limit,
         };
-        let (mut reply, mut alias, mut used) = (Reply::default(), None, 0);
+        let (mut reply, mut alias, mut seen) = (Reply::default(), None, HashSet::with_capacity(rows.len()));
         for row in rows {
-            if used == limit {
+            if reply.answers.len() == limit {
                 break;
             }
             let wan = records::translate(self.settings, &row.node.datacenter);
             match records::endpoint(row, &self.query.text, kind, wan) {
-                Some(Endpoint::Node(ip) | Endpoint::Ip(ip)) => {
-                    let record = records::address(owner, ttl, ip, kind);
-                    let fresh = record.filter(|record| !reply.answers.iter().any(|other| other.data == record.data));
-                    if let Some(record) = fresh {
-                        reply.answers.push(record);
-                        used += 1;
-                    }
+                Some(Endpoint::Node(ip) | Endpoint::Ip(ip)) if seen.insert(ip) => {
+                    reply.answers.extend(records::address(owner, ttl, ip, kind));
                 }
                 Some(Endpoint::Host(host)) if alias.is_none() => alias = Some(host),
                 _ => {}
             }
         }
         if let (true, Some(host)) = (reply.answers.is_empty(), alias) {
-            reply.answers = self.host(owner, ttl, host, Some(ttl)).await;
+            reply.answers = Box::pin(self.host(owner, ttl, host, Some(ttl))).await;
         }
         reply
     }
@@ -302,7 +299,7 @@ impl<S: Source> Lookups<'_, S> {
     async fn srv(&self, rows: &[&CheckServiceNode], ttl: u32, domain: &str) -> Reply {
         let owner = &self.query.name;
         let mut reply = Reply::default();
-        let mut seen = std::collections::HashSet::new();
+        let mut seen = HashSet::with_capacity(rows.len());
         for row in rows {
             let datacenter = &row.node.datacenter;
             let wan = records::translate(self.settings, datacenter);
@@ -326,7 +323,7 @@ impl<S: Source> Lookups<'_, S> {
                 Endpoint::Node(ip) | Endpoint::Ip(ip) => {
                     reply.additionals.extend(records::address(&target, ttl, ip, RecordType::SRV));
                 }
-                Endpoint::Host(host) => reply.additionals.extend(self.resolved(host, Some(ttl)).await),
+                Endpoint::Host(host) => reply.additionals.extend(Box::pin(self.resolved(host, Some(ttl))).await),
             }
             if let (true, Some(owner)) = (self.settings.dns.enable_additional_node_meta_txt, node_name) {
                 reply.additionals.extend(records::metadata(&owner, ttl, &row.node));

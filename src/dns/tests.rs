@@ -140,7 +140,7 @@ async fn ask(source: &Table, text: &str, kind: RecordType) -> (ResponseCode, Vec
     let name = records::name(text).expect("a name");
     let client = IpAddr::from([10, 7, 7, 0]);
     let query = Query { name, text: text.to_owned(), kind, edns: true, client };
-    match answer(source, &query).await {
+    match answer(source, &source.settings(), &query).await {
         Outcome::Answer(reply) => {
             let mut answers: Vec<String> = reply.answers.iter().map(|record| record.data.to_string()).collect();
             answers.sort();

@@ -5,6 +5,7 @@
 use super::clients::Origin;
 use super::connection_times::Requests;
 use super::layers::{self, Answers, Counted};
+use super::repeats::{self, Repeats};
 use super::{Settings, audit, dispatch, other_sites, pages, routes, upload};
 use axum::{Extension, Router};
 use hyper::body::Incoming;
@@ -24,15 +25,17 @@ pub fn of_connection(
         .layer_fn(|inner| layers::configured_headers(inner, origin.clone()))
         .layer_fn(|inner| pages::served(inner, origin.clone()))
         .layer_fn(|inner| layers::paths_checked(inner, origin.clone()))
+        .layer_fn(|inner| repeats::repeated(inner, origin.clone()))
         .layer(Extension(origin.clone()))
         .service(router)
 }
 
 /// The table of endpoints, each behind the layers that they share.
-pub fn router(settings: &Settings) -> Router {
+pub fn router(settings: &Settings, kept: &Arc<Repeats>) -> Router {
     let welcome = settings.response_headers.get(ACCESS_CONTROL_ALLOW_ORIGIN);
     let endpoint = |route| {
         ServiceBuilder::new()
+            .layer_fn(|inner| repeats::kept(inner, kept.clone()))
             .layer_fn(|inner| layers::measured(inner, route))
             .layer_fn(|inner| layers::endpoint_headers(inner, settings))
             .layer_fn(layers::unread_limited)

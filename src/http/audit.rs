@@ -2,6 +2,7 @@
 
 use super::answer::{Payload, TEXT};
 use super::call::{Call, without_secrets};
+use super::clients::Origin;
 use super::layers::{Inner, Request, Response};
 use super::routes::Route;
 use futures::future::Either;
@@ -59,7 +60,7 @@ fn refusal(answer: &Response) -> String {
 /// None when the parameters cannot be read.
 async fn trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> Option<Trail> {
     let argument = route.argument(parts.uri.path());
-    let call = Call::new(route, parts, &argument)?;
+    let call = Call::new(Origin::of(&parts.extensions), route, parts, &argument)?;
     let header = |name: HeaderName| {
         let value = call.parts.headers.get(name);
         value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()

@@ -8,6 +8,7 @@ use super::encodings::Encodings;
 use super::json::Style;
 use super::layers::accepts_gzip;
 use super::params::{self, Params, unescape};
+use super::repeats::{self, Grounds};
 use super::routes::{self, Route};
 use super::translate::translate;
 use super::upload::{BODY_LIMIT, SMALL, Upload};
@@ -95,12 +96,13 @@ pub struct Call<'a> {
     pub style: Style,
     /// The client reads gzip.
     pub gzip: bool,
+    /// Set when the answer may be given again.
+    pub(crate) grounds: Option<Arc<Grounds>>,
 }
 
 impl<'a> Call<'a> {
     /// A request without its body; none when its parameters are malformed.
-    pub fn new(route: &'static Route, parts: &'a Parts, rest: &'a str) -> Option<Call<'a>> {
-        let origin = &**Origin::of(&parts.extensions);
+    pub fn new(origin: &'a Origin, route: &'static Route, parts: &'a Parts, rest: &'a str) -> Option<Call<'a>> {
         let params = Params::parse(parts.uri.query())?;
         let style = match (params.has("pretty"), origin.settings.dev) {
             (true, _) => Style::Pretty,
@@ -121,6 +123,7 @@ impl<'a> Call<'a> {
             options: QueryOptions::default(),
             style,
             gzip: accepts_gzip(&parts.headers),
+            grounds: None,
         })
     }
 
@@ -140,6 +143,11 @@ impl<'a> Call<'a> {
         if !self.settings.acl_enabled {
             return String::new();
         }
+        self.own_token().map_or_else(|| self.agent.tokens().default(), str::to_owned)
+    }
+
+    /// The secret that the request brings.
+    pub(crate) fn own_token(&self) -> Option<&str> {
         let header = |name: &HeaderName| self.parts.headers.get(name).and_then(|value| value.to_str().ok());
         let bearer = || {
             let mut words = header(&hyper::header::AUTHORIZATION)?.split_whitespace();
@@ -147,8 +155,7 @@ impl<'a> Call<'a> {
             words.next()
         };
         let given = self.params.get("token").filter(|token| !token.is_empty());
-        let given = given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer);
-        given.map_or_else(|| self.agent.tokens().default(), str::to_owned)
+        given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer)
     }
 
     /// The caller's permissions on this agent.
@@ -226,10 +233,7 @@ impl<'a> Call<'a> {
 
     /// Sets the headers that say how much the answering server knows.
     pub fn set_contact(&mut self, meta: &QueryMeta) {
-        let known = HeaderValue::from_static(if meta.known_leader { "true" } else { "false" });
-        self.headers.insert(KNOWN_LEADER.clone(), known);
-        let millis = u64::try_from(meta.last_contact.0 / 1_000_000).unwrap_or(0);
-        self.headers.insert(LAST_CONTACT.clone(), HeaderValue::from(millis));
+        contact_headers(&mut self.headers, meta);
     }
 
     /// Says whether the answer was in the agent's cache, and for how long.
@@ -305,6 +309,10 @@ impl<'a> Call<'a> {
     }
 
     fn fetch_encoded(&mut self, read: Box<dyn AnyRead>, mode: Option<&'static str>) -> BoxFuture<'_, Result<Encoded>> {
+        if let Some((answer, grounds)) = repeats::answer(self, &*read) {
+            self.grounds = Some(grounds);
+            return Box::pin(std::future::ready(self.describe(Ok(answer), mode)));
+        }
         Box::pin(async move {
             let result = self.ask(read).await.map(|answer| answer.map(Body::into_bytes));
             self.describe(result, mode)
@@ -503,6 +511,16 @@ impl<'a> Call<'a> {
         }
         Ok(())
     }
+}
+
+/// See [`Call::set_contact`].
+pub(crate) fn contact_headers(headers: &mut HeaderMap, meta: &QueryMeta) {
+    headers.insert(KNOWN_LEADER.clone(), HeaderValue::from_static(if meta.known_leader { "true" } else { "false" }));
+    let millis = match meta.last_contact.0 / 1_000_000 {
+        ..=0 => HeaderValue::from_static("0"),
+        millis => HeaderValue::from(millis),
+    };
+    headers.insert(LAST_CONTACT.clone(), millis);
 }
 
 /// An encoded answer with translated addresses.

@@ -6,7 +6,7 @@ use super::decode::bodies::{CATALOG_DEREGISTER, CATALOG_REGISTER};
 use super::decode::shape::FieldType;
 use super::encodings::encodings;
 use super::health::shown_service;
-use super::routes::{DISCOVERY, EFFECTIVE, ELSEWHERE, FILTER, META, NS, PARTITION, READ, routes};
+use super::routes::{DISCOVERY, EFFECTIVE, ELSEWHERE, FILTER, META, NS, PARTITION, READ, REPEATS, routes};
 use serde::Serialize;
 use std::sync::Arc;
 use tribune_rpc::method::{
@@ -21,7 +21,7 @@ use tribune_types::requests::{
 use tribune_types::{DeregisterRequest, Error, Node, QueryOptions, RegisterRequest, Result};
 
 /// What all reads of this group have.
-const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META;
+const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | REPEATS;
 
 routes! {
     "/v1/catalog/register" "PUT" register, NS | ELSEWHERE;

@@ -1,6 +1,7 @@
 //! Who asks: the clients of the API with their connections, their requests under way, and the memory that these may take
 //! (`docs/limits.md`).
 
+use super::repeats::Repeats;
 use super::unread::Unread;
 use super::{Settings, upload};
 use hyper::http::Extensions;
@@ -86,6 +87,8 @@ pub struct Origin {
     pub agent: Agent,
     /// Settings of its API.
     pub settings: Arc<Settings>,
+    /// The answers that it may give again.
+    pub repeats: Arc<Repeats>,
     /// Address of the client; none on unix sockets.
     pub address: Option<SocketAddr>,
     /// What the client has.

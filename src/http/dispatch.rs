@@ -24,11 +24,13 @@ use tribune_types::{Error, Result};
 /// Answers a request to an endpoint. In a box of its own: the layers around it pass on what they are given, and this is large. A function with a
 /// block in it and no asynchronous one, which would keep room for its arguments twice while it waits.
 pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    // what the router has left there goes now: a request may wait for long
+    let origin = Origin::of(&std::mem::take(&mut parts.extensions)).clone();
     let body = Upload::new(body);
     Box::pin(async move {
         let argument = route.argument(parts.uri.path());
-        let Some(mut call) = Call::new(route, &parts, &argument) else {
+        let Some(mut call) = Call::new(&origin, route, &parts, &argument) else {
             return Ok(finish(Answer::empty(StatusCode::INTERNAL_SERVER_ERROR), HeaderMap::new()));
         };
         call.body = body;
@@ -37,7 +39,11 @@ pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, R
             log_error(&call, status, &error);
             Answer::text(status, error.text)
         });
-        Ok(finish(answer, std::mem::take(&mut call.headers)))
+        let mut response = finish(answer, std::mem::take(&mut call.headers));
+        if let Some(grounds) = call.grounds.take() {
+            response.extensions_mut().insert(grounds);
+        }
+        Ok(response)
     })
 }
 

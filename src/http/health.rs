@@ -5,7 +5,7 @@ use super::call::Call;
 use super::catalog::service_request;
 use super::encodings::{Encodings, encodings};
 use super::params::parse_bool;
-use super::routes::{DISCOVERY, EFFECTIVE, FILTER, META, NS, READ, routes};
+use super::routes::{DISCOVERY, EFFECTIVE, FILTER, META, NS, READ, REPEATS, routes};
 use serde::Serialize;
 use serde::ser::{SerializeSeq, SerializeStruct, Serializer};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tribune_types::requests::{
 use tribune_types::{CheckServiceNode, CheckStatus, Error, NodeService, Result};
 
 /// What all reads of this group have.
-const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | NS;
+const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | NS | REPEATS;
 
 routes! {
     "/v1/health/node/" "GET" node, LIST;
@@ -155,10 +155,12 @@ async fn instances(call: &mut Call<'_>, through: Through) -> Result<Answer> {
 
 /// Whether the reference answers from a view that is fed by events (`spec/semantics.md` 24.3).
 fn is_streamed(call: &Call<'_>, request: &ServiceRequest) -> bool {
-    let config = call.config();
     let plain = !request.ingress && !request.merge_central_config && request.source.node.is_empty();
     let waits = request.query.min_query_index > 0 || request.query.use_cache;
-    plain && waits && config.use_streaming_backend && (!config.server || config.rpc_enable_streaming)
+    plain && waits && {
+        let config = call.config();
+        config.use_streaming_backend && (!config.server || config.rpc_enable_streaming)
+    }
 }
 
 fn refuse_sameness_groups(call: &Call<'_>) -> Result<()> {

@@ -5,7 +5,7 @@ use super::call::Call;
 use super::encodings::{Encodings, encodings};
 use super::json::Style;
 use super::params::parse_uint;
-use super::routes::{NAMES, NS, READ, VERBATIM, routes};
+use super::routes::{NAMES, NS, READ, REPEATS, VERBATIM, routes};
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -19,7 +19,7 @@ use tribune_types::requests::{IndexedDirEntries, IndexedKeyList, KeyListRequest,
 use tribune_types::{Blob, DirEntry, Error, KvOp, KvRequest, Result};
 
 routes! {
-    "/v1/kv/" "GET,PUT,DELETE" kv, READ | NS | VERBATIM | NAMES;
+    "/v1/kv/" "GET,PUT,DELETE" kv, READ | NS | VERBATIM | NAMES | REPEATS;
 }
 
 encodings! {

@@ -26,6 +26,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 use tower::{Service, ServiceExt, service_fn};
 use tribune_telemetry::limits;
+use tribune_telemetry::metrics::LabelledSample;
 
 pub use axum::extract::Request;
 
@@ -134,19 +135,34 @@ pub fn paths_checked(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -
 /// Times requests, and logs them for those who want to see each.
 pub fn measured(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     service_fn(move |request: Request| {
-        let started = Instant::now();
-        let times = route.times.of(request.method());
-        let logged = tracing::event_enabled!(target: "agent.http", tracing::Level::DEBUG)
-            .then(|| (request.method().clone(), redact(request.uri()), Origin::of(request.extensions()).clone()));
-        inner.call(request).map_ok(move |answer| {
-            times.since(started);
-            if let Some((method, url, from)) = logged {
-                let latency = started.elapsed();
-                tracing::debug!(target: "agent.http", %method, %url, %from, ?latency, "Request finished");
-            }
-            answer
-        })
+        let timing = Timing::begin(route, &request, Origin::of(request.extensions()));
+        inner.call(request).inspect_ok(move |_| timing.end())
     })
+}
+
+/// A request that is timed.
+pub struct Timing {
+    started: Instant,
+    times: &'static LabelledSample<2>,
+    logged: Option<Box<(Method, String, Arc<Origin>)>>,
+}
+
+impl Timing {
+    /// From now on.
+    pub fn begin(route: &Route, request: &Request, origin: &Arc<Origin>) -> Timing {
+        let logged = tracing::event_enabled!(target: "agent.http", tracing::Level::DEBUG)
+            .then(|| Box::new((request.method().clone(), redact(request.uri()), origin.clone())));
+        Timing { started: Instant::now(), times: route.times.of(request.method()), logged }
+    }
+
+    /// It has its answer.
+    pub fn end(self) {
+        self.times.since(self.started);
+        if let Some((method, url, from)) = self.logged.as_deref() {
+            let latency = self.started.elapsed();
+            tracing::debug!(target: "agent.http", %method, %url, %from, ?latency, "Request finished");
+        }
+    }
 }
 
 /// Adds the headers of every endpoint.

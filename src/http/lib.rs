@@ -45,6 +45,7 @@ mod operator;
 mod other_sites;
 mod pages;
 mod query;
+mod repeats;
 mod session;
 mod snapshot;
 mod status;

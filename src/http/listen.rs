@@ -4,6 +4,7 @@
 use super::clients::{Client, Clients, ConnectionSlot, Origin};
 use super::connection::{Phase, Protocols, serve as serve_connection};
 use super::connection_times::{ConnectionTimes, Requests, Watched};
+use super::repeats::Repeats;
 use super::{Settings, api};
 use axum::Router;
 use futures::FutureExt;
@@ -55,6 +56,7 @@ struct ConnectionContext {
     settings: Arc<Settings>,
     protocols: Protocols,
     api: Router,
+    repeats: Arc<Repeats>,
     clients: Clients,
 }
 
@@ -79,8 +81,9 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
     }
     let settings = Arc::new(Settings::new(&config));
     let protocols = protocols(config.http_config.max_header_bytes);
-    let (api, clients) = (api::router(&settings), Clients::new());
-    let context = Arc::new(ConnectionContext { agent, settings, protocols, api, clients });
+    let repeats = Arc::default();
+    let (api, clients) = (api::router(&settings, &repeats), Clients::new());
+    let context = Arc::new(ConnectionContext { agent, settings, protocols, api, repeats, clients });
     let (phase, phases) = watch::channel(Phase::Open);
     let (alive, mut finished) = mpsc::channel::<()>(1);
     for listener in listeners {
@@ -220,7 +223,13 @@ where
     let stream = Watched::new(stream, ConnectionTimes::default(), requests.clone());
     let (address, client) =
         client.map_or_else(|| (None, context.clients.local.clone()), |(address, client)| (Some(address), client));
-    let origin = Origin { agent: context.agent.clone(), settings: context.settings.clone(), address, client };
+    let origin = Origin {
+        agent: context.agent.clone(),
+        settings: context.settings.clone(),
+        repeats: context.repeats.clone(),
+        address,
+        client,
+    };
     let api = api::of_connection(context.api.clone(), &Arc::new(origin), &requests);
     serve_connection(&context.protocols, stream, api, phase).map(|ended| {
         // all other ends are the client's affair

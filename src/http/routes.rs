@@ -50,6 +50,8 @@ pub const NAMES: u16 = 512;
 pub const ELSEWHERE: u16 = 1024;
 /// A GET makes something too, which pages of other websites may not.
 pub const MAKES: u16 = 2048;
+/// The answer to a GET follows from the request and one read, and from nothing else: it may be given again while that read stands.
+pub const REPEATS: u16 = 4096;
 
 /// A row of the table.
 pub struct Route {

@@ -13,7 +13,7 @@ const ALL_ANSWERS: usize = 1 << 30;
 const CLIENT_ANSWERS: usize = 256 << 20;
 
 /// Answers up to this size are never refused, and not counted.
-const SMALL: usize = 64 << 10;
+pub const SMALL: usize = 64 << 10;
 
 const TOO_MUCH: &str = "Too much of earlier answers has not been read yet, please try again later";
 

@@ -57,14 +57,16 @@ pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply +
     /// HTTP honours `?cached` (`spec/semantics.md` 24.1).
     const CACHED: bool = false;
 
+    /// Reading costs less than looking for an equal read: only those who wait share an answer.
+    const CHEAP: bool = false;
+
     /// Evaluates the query once. It must depend on nothing but its arguments and what it reads through `cx`.
     ///
     /// # Errors
     /// The endpoint's refusal.
     fn read(cx: &mut ReadContext<'_>, args: &Self::Args) -> Result<Self::Reply>;
 
-    /// Whether equal requests may share one answer: false for what costs less to read than to look up, and for what depends
-    /// on more than the watched rows.
+    /// Whether equal requests may share one answer: false for what depends on more than the watched rows.
     fn shareable(args: &Self::Args) -> bool {
         let _ = args;
         true

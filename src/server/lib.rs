@@ -32,7 +32,7 @@ pub use peering::REFUSED_TOKEN;
 pub use port::audit;
 pub use port::limits::{Mode, RequestLimits};
 pub use reads::costly::with_filter;
-pub use reads::{AnyRead, Body, SingleFlight, any_read};
+pub use reads::{AnyRead, Body, SingleFlight, Standing, any_read};
 pub use routing::router::{RemoteServer, Router};
 pub use tribune_gossip::MemberStatus;
 pub use tribune_raft::SnapshotRules;

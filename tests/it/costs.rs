@@ -36,10 +36,18 @@ const MARK: &str = "/v1/status/leader";
 type HotPath = (&'static str, u64, fn(&mut Client));
 
 const PATHS: &[HotPath] = &[
-    ("KV get", 50, |client| client.ask("GET", "/v1/kv/read", "")),
-    ("health from a kept body", 50, |client| client.ask("GET", "/v1/health/service/web?passing", "")),
-    ("DNS A", 50, |client| client.look_up()),
-    ("KV put: request and apply", 20, |client| client.ask("PUT", "/v1/kv/read", VALUE)),
+    ("KV get", 200, |client| client.ask("GET", "/v1/kv/read", "")),
+    ("KV get, never the same request", 50, |client| {
+        let once = client.next();
+        client.ask("GET", &format!("/v1/kv/read?once={once}"), "");
+    }),
+    ("health from a kept body", 200, |client| client.ask("GET", "/v1/health/service/web?passing", "")),
+    ("DNS A", 50, |client| client.look_up(RecordType::A)),
+    ("DNS SRV", 50, |client| client.look_up(RecordType::SRV)),
+    ("KV put: request and apply", 20, |client| {
+        let value = format!("{:064}", client.next());
+        client.ask("PUT", "/v1/kv/written", &value);
+    }),
 ];
 const GOSSIP: &str = "gossip: a second of ten members";
 
@@ -56,6 +64,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 struct Client {
     http: BufReader<TcpStream>,
     dns: UdpSocket,
+    numbers: u64,
 }
 
 impl Client {
@@ -65,7 +74,7 @@ impl Client {
         let dns = UdpSocket::bind((agent.address.as_str(), 0))?;
         dns.set_read_timeout(Some(PATIENCE))?;
         dns.connect(agent.dns_address())?;
-        Ok(Client { http: BufReader::new(http), dns })
+        Ok(Client { http: BufReader::new(http), dns, numbers: 0 })
     }
 
     fn ask(&mut self, method: &str, target: &str, body: &str) {
@@ -76,8 +85,14 @@ impl Client {
         assert_eq!(answer.status, 200, "{method} {target}: {}", answer.text());
     }
 
-    fn look_up(&mut self) {
-        let question = dns::question("web.service.consul", RecordType::A, None);
+    /// A number that has not been used yet.
+    fn next(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    fn look_up(&mut self, kind: RecordType) {
+        let question = dns::question("web.service.consul", kind, None);
         self.dns.send(&question).expect("the question goes out");
         let mut answer = [0; 512];
         let length = self.dns.recv(&mut answer).expect("an answer");
@@ -117,8 +132,8 @@ fn costs_of_agent(dir: &Path) -> Vec<(&'static str, u64)> {
         );
         client.ask("PUT", "/v1/catalog/register", &service);
     }
-    // the first time of everything is another matter
-    PATHS.iter().for_each(|(_, _, take)| take(&mut client));
+    // the first times of everything are another matter
+    PATHS.iter().for_each(|(_, _, take)| (0..3).for_each(|_| take(&mut client)));
     client.ask("GET", MARK, "");
     let costs = PATHS.iter().zip(2..).map(|((name, times, take), part)| {
         (0..*times).for_each(|_| take(&mut client));

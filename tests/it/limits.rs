@@ -14,7 +14,8 @@ pub fn exceeded(agent: &TestAgent, limit: &str) -> u64 {
     counted(agent, &format!("consul_limits_exceeded{{limit=\"{limit}\"}} "))
 }
 
-fn counted(agent: &TestAgent, series: &str) -> u64 {
+/// The value of a series, given with the blank behind it.
+pub fn counted(agent: &TestAgent, series: &str) -> u64 {
     let text = agent.get("/v1/agent/metrics?format=prometheus").text();
     let value = text.lines().find_map(|line| line.strip_prefix(series));
     value.map_or(0, |value| value.parse::<f64>().expect("a number") as u64)

@@ -74,6 +74,7 @@ mod peering;
 mod query;
 mod redirect_traffic;
 mod reload;
+mod repeats;
 mod revoked;
 mod security_page;
 mod services;

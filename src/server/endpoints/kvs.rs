@@ -72,6 +72,8 @@ impl Endpoint for KvsApply {
 }
 
 impl ReadEndpoint for KvsGet {
+    const CHEAP: bool = true;
+
     fn read(cx: &mut ReadContext<'_>, args: &KeyRequest) -> Result<IndexedDirEntries> {
         cx.authorizer.check(Resource::Key, Access::Read, &args.key)?;
         let (index, entry) = cx.state.kv_get(cx.watch, &args.key);
@@ -79,10 +81,6 @@ impl ReadEndpoint for KvsGet {
             cx.found = Found::Absent;
         }
         Ok(IndexedDirEntries { entries: entry.map(|entry| vec![entry]), meta: at(index) })
-    }
-
-    fn shareable(args: &KeyRequest) -> bool {
-        args.query.min_query_index > 0
     }
 
     fn nothing(_args: &KeyRequest, reply: &IndexedDirEntries) -> bool {

@@ -94,6 +94,11 @@ pub(crate) struct Limiter {
 }
 
 impl Limiter {
+    /// Requests are counted against a rate.
+    pub(crate) fn is_active(&self) -> bool {
+        self.active.load(Relaxed)
+    }
+
     pub fn new(limits: RequestLimits) -> Limiter {
         Limiter { active: AtomicBool::new(limits.mode != Mode::Disabled), state: Mutex::new(State::new(limits)) }
     }
@@ -136,7 +141,7 @@ impl Server {
     /// # Errors
     /// The refusal: it tells whether another server may be asked.
     pub(crate) fn limit(&self, method: &str, from: Option<SocketAddr>) -> Result<()> {
-        if !self.inner.limiter.active.load(Relaxed) {
+        if !self.inner.limiter.is_active() {
             return Ok(());
         }
         let class = Class::of(method, wire::is_read(method));

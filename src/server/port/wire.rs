@@ -469,7 +469,7 @@ impl Service for Server {
         Box::pin(async move {
             let elsewhere = !request.datacenter.is_empty() && request.datacenter != self.config().datacenter;
             if !elsewhere {
-                self.admit(&request.query).await?;
+                self.admit((&request.query).into()).await?;
             }
             let read = any_read::typed::<HealthServiceNodes>(request);
             let answer = if elsewhere { self.answer_anywhere(read).await? } else { self.answer_here(read).await? };

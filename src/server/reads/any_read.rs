@@ -69,6 +69,8 @@ pub struct About {
     pub answered_by: AnsweredBy,
     /// A larger answer is not kept for later askers.
     pub kept_bytes: usize,
+    /// See [`ReadEndpoint::CHEAP`].
+    pub cheap: bool,
 }
 
 /// A read of some method.
@@ -196,7 +198,8 @@ pub fn encoded<M: ReadEndpoint>(args: M::Args, encoding: &Encoding<M::Reply>) ->
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
 impl<M: ReadEndpoint> Asked<M> {
-    const ABOUT: About = About { name: M::NAME, answered_by: <M as Endpoint>::ANSWERED_BY, kept_bytes: M::KEPT_BYTES };
+    const ABOUT: About =
+        About { name: M::NAME, answered_by: <M as Endpoint>::ANSWERED_BY, kept_bytes: M::KEPT_BYTES, cheap: M::CHEAP };
 }
 
 impl<M: ReadEndpoint> AnyRead for Asked<M> {

@@ -164,7 +164,8 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             continue;
         }
         if options.require_consistent {
-            server.admit(options).await?;
+            // in a box, because the many who wait without it shall not have room for it
+            Box::pin(server.admit(options.into())).await?;
         }
         last = result(asking).await?;
         if last.found == Found::Absent {

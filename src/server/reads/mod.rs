@@ -6,10 +6,12 @@ pub mod blocking;
 pub mod costly;
 mod shared;
 mod single_flight;
+mod standing;
 
 pub use any_read::{AnyRead, Body};
 pub use shared::Cache;
 pub use single_flight::SingleFlight;
+pub use standing::Standing;
 
 use crate::Server;
 use crate::endpoint::{Answer, Encoded, Encoding, Endpoint, Found, ReadEndpoint, Shared};
@@ -52,7 +54,7 @@ impl Server {
 
     /// Answers a read from the cache of results, or evaluates it and keeps the result.
     pub(crate) async fn answer_here(&self, mut read: Box<dyn AnyRead>) -> Result<Answer<Body>> {
-        let shareable = read.is_shareable();
+        let shareable = read.is_shareable() && (!read.about().cheap || read.options().min_query_index > 0);
         let options = options_of(read.options_mut());
         if !shareable {
             return self.answer_alone(&*read, &options).await;

@@ -6,31 +6,56 @@ use tokio::time::{Instant, timeout_at};
 use tribune_telemetry::metrics::{Counter, Sample};
 use tribune_types::{Error, GoDuration, Index, QueryMeta, QueryOptions, Result};
 
-static QUERY: Counter = Counter::new("rpc.query");
+pub(super) static QUERY: Counter = Counter::new("rpc.query");
 static CONSISTENT_READ: Sample = Sample::new("rpc.consistentRead");
 
+/// What a read asks of the server that answers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consistency {
+    /// It has heard of a leader.
+    Stale,
+    /// It leads and holds the lease.
+    Lease,
+    /// A quorum confirms that it leads.
+    Quorum,
+}
+
+impl From<&QueryOptions> for Consistency {
+    fn from(options: &QueryOptions) -> Consistency {
+        match (options.allow_stale, options.require_consistent) {
+            (true, _) => Consistency::Stale,
+            (_, true) => Consistency::Quorum,
+            _ => Consistency::Lease,
+        }
+    }
+}
+
 impl Server {
+    /// A read may pass without waiting for anything.
+    pub(super) fn admits_at_once(&self, mode: Consistency) -> bool {
+        match mode {
+            Consistency::Stale => self.raft().last_contact().is_some(),
+            Consistency::Lease => self.is_ready() && self.raft().has_lease(),
+            Consistency::Quorum => false,
+        }
+    }
+
     /// Lets a read pass as soon as this server may answer it in the mode that it asks for.
     ///
     /// # Errors
     /// `No cluster leader` when this server does not lead, or before it has heard of a leader; `Not ready to serve consistent
     /// reads` after the hold time.
-    pub(crate) async fn admit(&self, options: &QueryOptions) -> Result<()> {
+    pub(crate) async fn admit(&self, mode: Consistency) -> Result<()> {
         QUERY.add(1);
-        let raft = self.raft();
-        if options.allow_stale {
-            let contact = raft.is_leader() || raft.last_contact().is_some();
-            return if contact { Ok(()) } else { Err(Error::no_leader()) };
+        match mode {
+            _ if self.admits_at_once(mode) => Ok(()),
+            Consistency::Stale => Err(Error::no_leader()),
+            Consistency::Lease => self.confirm(false).await,
+            Consistency::Quorum => {
+                let _timer = CONSISTENT_READ.timer();
+                self.confirm(true).await
+            }
         }
-        if !options.require_consistent && self.is_ready() && raft.has_lease() {
-            return Ok(());
-        }
-        let start = std::time::Instant::now();
-        let admitted = self.confirm(options.require_consistent).await;
-        if options.require_consistent {
-            CONSISTENT_READ.since(start);
-        }
-        admitted
     }
 
     /// Waits until this server has caught up as the leader, and either holds the lease or has been confirmed by a quorum.

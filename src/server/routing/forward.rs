@@ -4,6 +4,7 @@
 //! A read may be asked again whenever it brought no answer. A write is asked again only when it is proven that nothing was
 //! applied: nothing was sent, or the other side said that it does not lead.
 
+use super::consistency::{Consistency, QUERY};
 use crate::Server;
 use crate::endpoint::{Answer, AnsweredBy, Endpoint};
 use crate::port::wire;
@@ -88,6 +89,22 @@ impl<'a> Addressed<'a> {
         let (answered_by, query) = (read.about().answered_by, Some(read.options()));
         Addressed { answered_by, datacenter: read.datacenter(), query }
     }
+
+    /// What it asks of the server that answers it; nothing unless it reads the replicated state.
+    fn consistency(&self) -> Option<Consistency> {
+        match (self.answered_by, self.query?) {
+            (AnsweredBy::Leader, query) => Some(query.into()),
+            (AnsweredBy::LeaderAlways, _) => Some(Consistency::Lease),
+            (AnsweredBy::Datacenter | AnsweredBy::Here, _) => None,
+        }
+    }
+
+    /// Counts one that was taken up at once, as [`Server::admit`] does with the others.
+    pub(crate) fn count(&self) {
+        if self.consistency().is_some() {
+            QUERY.add(1);
+        }
+    }
 }
 
 /// What holds for each attempt at a request.
@@ -170,7 +187,7 @@ impl Server {
         }
         let raft = self.raft();
         let stale = answered_by == AnsweredBy::Leader && query.is_some_and(|query| query.allow_stale);
-        if answered_by == AnsweredBy::Datacenter || (stale && (raft.is_leader() || raft.last_contact().is_some())) {
+        if answered_by == AnsweredBy::Datacenter || (stale && self.admits_at_once(Consistency::Stale)) {
             return Ok(Target::Here);
         }
         if *self.inner.leaving.borrow() {
@@ -188,13 +205,10 @@ impl Server {
         }
     }
 
-    /// Lets a request pass that this server is to answer itself.
-    async fn admit_here(&self, request: Addressed<'_>) -> Result<()> {
-        match (request.answered_by, request.query) {
-            (AnsweredBy::Leader, Some(query)) => self.admit(query).await,
-            (AnsweredBy::LeaderAlways, Some(_)) => self.admit(&QueryOptions::default()).await,
-            _ => Ok(()),
-        }
+    /// This server answers a request and need not wait before: the usual case, which needs nothing for further attempts.
+    pub(crate) fn answers_at_once(&self, request: Addressed<'_>) -> bool {
+        request.consistency().is_none_or(|mode| self.admits_at_once(mode))
+            && matches!(self.target(request), Ok(Target::Here))
     }
 
     /// When a read that waits has waited long enough, if equal ones may share its answer. One that asks for confirmation must
@@ -250,10 +264,15 @@ impl Server {
         F: Future<Output = Result<T, Failure>>,
     {
         let attempt = Attempt::new(self, request.query);
-        let mut attempts = Attempts::new(self, request.query);
-        let mut failure = None;
+        let (mut attempts, mut failure) = (None, None);
         loop {
-            let target = self.route(request, &mut attempts, failure.take()).await?;
+            let target = if failure.is_none() && self.answers_at_once(request) {
+                request.count();
+                Target::Here
+            } else {
+                let attempts = attempts.get_or_insert_with(|| Attempts::new(self, request.query));
+                self.route(request, attempts, failure.take()).await?
+            };
             match ask(target, attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(failed) => failure = Some(failed),
@@ -278,9 +297,9 @@ impl Server {
                     return Err(failure.into());
                 }
                 attempts.elections.mark_unchanged();
-                let target = match self.target(request) {
-                    Ok(Target::Here) => self.admit_here(request).await.map(|()| Target::Here),
-                    target => target,
+                let target = match (self.target(request), request.consistency()) {
+                    (Ok(Target::Here), Some(mode)) => self.admit(mode).await.map(|()| Target::Here),
+                    (target, _) => target,
                 };
                 match target {
                     Ok(target) => return Ok(target),
@@ -317,8 +336,13 @@ impl Server {
 
     /// Answers a read wherever it is to be answered.
     pub(crate) fn answer_anywhere(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
+        read.address(self);
+        let request = Addressed::read(&*read);
+        if self.answers_at_once(request) {
+            request.count();
+            return Box::pin(self.answer_here(read));
+        }
         Box::pin(async move {
-            read.address(self);
             let asked = &*read;
             let ask = |target, attempt| async move {
                 if target == Target::Here { Ok(None) } else { self.fetch(target, asked, attempt).await.map(Some) }

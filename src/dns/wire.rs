@@ -1,0 +1,187 @@
+//! Questions and records as the bytes of a message, with names that point to earlier ones (RFC 1035 4.1).
+//!
+//! hickory's encoder keeps a copy of every ending of every name, which took a sixth of the time of an answer. It writes what has no names in it.
+
+use hickory_proto::ProtoError;
+use hickory_proto::op::Query;
+use hickory_proto::rr::{Name, RData, Record};
+use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, NameEncoding};
+use smallvec::SmallVec;
+
+/// The bits that make a pointer of an offset, and the last offset that leaves them free.
+const POINTER: u16 = 0xc000;
+const LAST_OFFSET: usize = 0x3fff;
+
+/// Labels that later names may point to: all of them are looked through for each label.
+const KNOWN: usize = 128;
+
+/// In the place of an offset: the header is there, and no name.
+const ROOT: u16 = 0;
+
+/// A label in the message.
+#[derive(Clone, Copy)]
+struct Label {
+    offset: u16,
+    /// Where the rest of its name was first written.
+    parent: u16,
+}
+
+/// A message that is being written.
+pub struct Writer {
+    /// What there is of it.
+    pub bytes: Vec<u8>,
+    compressed: bool,
+    known: SmallVec<[Label; 16]>,
+}
+
+impl Writer {
+    /// An empty one, which begins with a [`Writer::part`] that is its header.
+    pub fn new(compressed: bool) -> Writer {
+        Writer { bytes: Vec::with_capacity(512), compressed, known: SmallVec::new() }
+    }
+
+    /// Adds something as hickory writes it.
+    ///
+    /// # Errors
+    /// It is too long.
+    pub fn part(&mut self, part: &impl BinEncodable) -> Result<(), ProtoError> {
+        let end = self.bytes.len() as u32;
+        let mut encoder = BinEncoder::with_offset(&mut self.bytes, end);
+        encoder.set_name_encoding(NameEncoding::Uncompressed);
+        part.emit(&mut encoder)
+    }
+
+    /// Adds a question.
+    pub fn question(&mut self, question: &Query) {
+        self.name(question.name(), false);
+        self.numbers([question.query_type().into(), question.query_class().into()]);
+    }
+
+    /// Adds a record.
+    ///
+    /// # Errors
+    /// It is too long.
+    pub fn record(&mut self, record: &Record) -> Result<(), ProtoError> {
+        self.name(&record.name, self.compressed);
+        self.numbers([record.record_type().into(), record.dns_class.into()]);
+        self.bytes.extend_from_slice(&record.ttl.to_be_bytes());
+        self.numbers([0]);
+        let start = self.bytes.len();
+        match &record.data {
+            RData::A(address) => self.bytes.extend_from_slice(&address.octets()),
+            RData::AAAA(address) => self.bytes.extend_from_slice(&address.octets()),
+            RData::CNAME(name) => self.name(name, self.compressed),
+            RData::NS(name) => self.name(name, self.compressed),
+            RData::PTR(name) => self.name(name, self.compressed),
+            RData::SRV(srv) => {
+                self.numbers([srv.priority, srv.weight, srv.port]);
+                // always in full (RFC 2782)
+                self.name(&srv.target, false);
+            }
+            RData::SOA(soa) => {
+                self.name(&soa.mname, self.compressed);
+                self.name(&soa.rname, self.compressed);
+                for number in [soa.serial, soa.refresh as u32, soa.retry as u32, soa.expire as u32, soa.minimum] {
+                    self.bytes.extend_from_slice(&number.to_be_bytes());
+                }
+            }
+            other => self.part(other)?,
+        }
+        let length = (self.bytes.len() - start) as u16;
+        self.bytes[start - 2..start].copy_from_slice(&length.to_be_bytes());
+        Ok(())
+    }
+
+    fn numbers<const N: usize>(&mut self, numbers: [u16; N]) {
+        self.bytes.extend_from_slice(numbers.map(u16::to_be_bytes).as_flattened());
+    }
+
+    fn name(&mut self, name: &Name, may_point: bool) {
+        let (mut ending, mut new) = (ROOT, name.iter().len());
+        for label in name.iter().rev() {
+            let Some(offset) = self.find(label, ending) else { break };
+            (ending, new) = (offset, new - 1);
+        }
+        let points = may_point && ending != ROOT;
+        let reachable = self.bytes.len() + Name::MAX_LENGTH <= LAST_OFFSET && self.known.len() + new <= KNOWN;
+        for (place, label) in name.iter().enumerate().take(if points { new } else { usize::MAX }) {
+            let offset = self.bytes.len() as u16;
+            self.bytes.push(label.len() as u8);
+            self.bytes.extend_from_slice(label);
+            if reachable && place < new {
+                let parent = if place + 1 == new { ending } else { self.bytes.len() as u16 };
+                self.known.push(Label { offset, parent });
+            }
+        }
+        if points { self.numbers([POINTER | ending]) } else { self.bytes.push(0) }
+    }
+
+    /// Where a label stands in front of `parent`. Capitals count: a name reads as it was given.
+    fn find(&self, label: &[u8], parent: u16) -> Option<u16> {
+        let text = |offset: usize| &self.bytes[offset + 1..][..usize::from(self.bytes[offset])];
+        let found = self.known.iter().find(|known| known.parent == parent && text(known.offset.into()) == label);
+        found.map(|known| known.offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records;
+    use hickory_proto::op::{Header, HeaderCounts, Message, MessageType, OpCode};
+    use hickory_proto::rr::RecordType;
+    use hickory_proto::rr::rdata::{A, AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT};
+    use proptest::prelude::*;
+
+    fn names() -> impl Strategy<Value = Name> {
+        let labels = prop::collection::vec(prop_oneof![6 => "[abA]", 1 => "[a-z]{30,60}"], 0..5);
+        labels.prop_map(|labels| records::name(&labels.join(".")).expect("a name"))
+    }
+
+    fn record((owner, other, kind, ttl): (Name, Name, usize, u32)) -> Record {
+        let data = [
+            RData::A(A::new(10, 0, 0, 1)),
+            RData::AAAA(AAAA::new(1, 2, 3, 4, 5, 6, 7, 8)),
+            RData::CNAME(CNAME(other.clone())),
+            RData::NS(NS(other.clone())),
+            RData::PTR(PTR(other.clone())),
+            RData::SRV(SRV::new(1, 2, 3, other.clone())),
+            RData::SOA(SOA::new(other.clone(), owner.clone(), 1, 2, 3, 4, 5)),
+            RData::MX(MX::new(1, other)),
+            RData::TXT(TXT::new(vec!["x".repeat(255); 12])),
+        ];
+        Record::from_rdata(owner, ttl, data[kind].clone())
+    }
+
+    proptest! {
+        #[test]
+        fn hickory_reads_what_was_written(
+            asked in names(),
+            answers in prop::collection::vec((names(), names(), 0..9_usize, 0..1_u32 << 31).prop_map(record), 0..70),
+            compressed: bool,
+        ) {
+            prop_assume!(answers.iter().filter(|record| record.record_type() == RecordType::TXT).count() < 14);
+            let question = Query::query(asked, RecordType::ANY);
+            let metadata = Message::new(7, MessageType::Response, OpCode::Query).metadata;
+            let counts = HeaderCounts { queries: 1, answers: answers.len() as u16, authorities: 0, additionals: 0 };
+            let mut writer = Writer::new(compressed);
+            writer.part(&Header { metadata, counts }).expect("a header");
+            writer.question(&question);
+            answers.iter().for_each(|record| writer.record(record).expect("room"));
+            let read = Message::from_vec(&writer.bytes).expect("a message");
+            // as texts: records are equal whatever their capitals and times to live
+            prop_assert_eq!(format!("{:?}", (read.queries, read.answers)), format!("{:?}", ([question], answers)));
+        }
+    }
+
+    #[test]
+    fn a_target_is_written_in_full_and_its_address_points_to_it() {
+        let [owner, target] = ["w.c", "n.c"].map(|text| records::name(text).expect("a name"));
+        let mut writer = Writer::new(true);
+        writer.bytes.resize(12, 0);
+        writer.name(&owner, true);
+        writer.name(&target, false);
+        writer.name(&target, true);
+        assert_eq!(&writer.bytes[12..], b"\x01w\x01c\0\x01n\x01c\0\xc0\x11");
+    }
+}
