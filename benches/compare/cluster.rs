@@ -2,7 +2,7 @@
 
 use crate::load;
 use crate::process::Server;
-use crate::scenarios::{Figure, Figures, VALUE};
+use crate::scenarios::{Figure, Figures, VALUE, put_request};
 use std::time::{Duration, Instant};
 
 /// A cluster of one binary; ended when dropped.
@@ -74,9 +74,7 @@ impl Cluster {
         let places =
             [("leader", &self.servers[leader]), ("follower", &self.servers[follower]), ("client", &self.client)];
         for (place, server) in places {
-            let outcome = load::http(&server.http, 64, time, |connection, turn| {
-                load::request("PUT", &format!("/v1/kv/write/{connection}/{}", turn % 1000), VALUE)
-            });
+            let outcome = load::http(&server.http, 64, time, put_request);
             figures.push(Figure::rate(&format!("3 servers, KV put through {place}"), &outcome.await));
             for (mode, query) in [("default", ""), ("stale", "?stale"), ("consistent", "?consistent")] {
                 let outcome = load::http(&server.http, 64, time, move |connection, turn| {

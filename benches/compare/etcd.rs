@@ -4,7 +4,8 @@
 use crate::grpc::{self, Answers, Failure, framed};
 use crate::load::{self, Histogram, Outcome};
 use crate::process::{cpu_seconds, rss_mib, run};
-use crate::scenarios::{Figure, Figures, SERVER_CPU, VALUE, Watched, last_of, measured_by};
+use crate::scenarios::{Figure, Figures, SERVER_CPU, VALUE, measured_by, new_value};
+use crate::watchers::{Crowd, Over, Subject, Watched, Watcher};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http_body_util::{Full, StreamBody};
@@ -143,7 +144,7 @@ impl Etcd {
                 for connections in [1, 64, 256] {
                     let make = |connection, turn| {
                         let key = format!("write/{connection}/{}", turn % KEYS).into_bytes();
-                        framed(&Put { key, value: VALUE.to_vec() })
+                        framed(&Put { key, value: new_value() })
                     };
                     let load = keep_busy::<Done>(self.address.clone(), PUT, connections, time, make);
                     figures.extend(self.measured(&format!("KV put, {connections} connections"), load).await);
@@ -166,22 +167,19 @@ impl Etcd {
 
     /// Many who watch one key, and a change of it.
     pub async fn watchers(&self, count: usize) -> Figures {
-        let mut tasks = Vec::with_capacity(count);
+        let before = rss_mib(self.child.id());
+        let mut tasks: Vec<Watcher> = Vec::with_capacity(count);
         for number in 0..count {
             let mut answers = watch(number, &self.address).await.map_err(text)?;
             tasks.push(tokio::spawn(async move {
-                match answers.next().await {
-                    Ok(Some(_)) => Ok(Instant::now()),
-                    other => Err(std::io::Error::other(format!("{other:?}"))),
-                }
+                answers.next().await?.ok_or_else(|| answers.reason())?;
+                Ok((Instant::now(), Box::new(answers) as _))
             }));
         }
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let process = self.child.id();
-        let (rss, cpu, changed) = (rss_mib(process), cpu_seconds(process), Instant::now());
-        put(&self.address, 0..1).await.map_err(text)?;
-        let (time, failed) = last_of(changed, tasks).await;
-        Ok(Watched { time, failed, cpu: cpu_seconds(process) - cpu, rss }.rows(count))
+        let change = async { put(&self.address, 0..1).await.map_err(text) };
+        Ok(Watched::measure(self.child.id(), tasks, change)
+            .await?
+            .rows(Crowd { count, of: Subject::Key, over: Over::Http }, before))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The least that a server can do: what the others are compared with to see what is their own.
 //!
-//! One answers every HTTP request with the same answer, through hyper alone; the other reads each DNS question with hickory and sends the same
-//! packet. Both take their answer from a real server and run as processes of their own, so that their CPU time is measured in the same way.
+//! One answers every HTTP request with the same answer, through hyper alone; another reads each DNS question with hickory and sends the same
+//! packet; a third is the first with one block written to the disk before each answer. All take their answer from a real server and run as processes of their own, so that their CPU time is measured in the same way.
 
 use crate::load::{self, Outcome};
 use crate::process::{Server, cpu_seconds};
@@ -15,10 +15,12 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::TokioIo;
-use std::convert::Infallible;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::error::Error;
+use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
+use std::os::unix::fs::FileExt;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -34,7 +36,7 @@ struct Floor {
 impl Floor {
     /// Starts one for a protocol beside a server, from which it has its answer.
     fn start(protocol: &str, beside: &Server, answer: &[u8]) -> Result<Floor, String> {
-        let address = format!("{}:{}", beside.address, if protocol == "http" { 9500 } else { 9600 });
+        let address = format!("{}:{}", beside.address, if protocol == "dns" { 9600 } else { 9500 });
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut child = Command::new(program)
             .args(["--floor", protocol, &address])
@@ -44,7 +46,7 @@ impl Floor {
         let given = child.stdin.take().map(|mut stdin| stdin.write_all(answer));
         let floor = Floor { address, child };
         given.transpose().map_err(|error| format!("the floor takes no answer: {error}"))?;
-        // both listen on TCP
+        // all listen on TCP
         let started = Instant::now();
         while TcpStream::connect(&floor.address).is_err() {
             if started.elapsed() > Duration::from_secs(10) {
@@ -81,6 +83,12 @@ pub async fn figures(scenario: &str, server: &Server, time: Duration) -> Figures
         let load = load::http(&floor.address, 64, time, move |_, _| load::request("GET", target, b""));
         figures.extend(floor.measured(row, load).await?);
     }
+    if scenario == "put" {
+        let (row, target) = scenarios::KV_PUT;
+        let answer = server.answer("PUT", target, b"").ok_or_else(|| format!("no answer for {target}"))?;
+        let floor = Floor::start("durable", server, &answer)?;
+        figures.extend(floor.measured(row, load::http(&floor.address, 1, time, scenarios::put_request)).await?);
+    }
     if scenario == "dns" {
         for (row, kind) in scenarios::DNS {
             let question = load::dns_question(scenarios::DNS_NAME, kind);
@@ -96,13 +104,28 @@ pub fn serve(protocol: &str, address: &str) -> Result<(), Box<dyn Error>> {
     let mut answer = Vec::new();
     std::io::stdin().read_to_end(&mut answer)?;
     match protocol {
-        "http" => tokio::runtime::Runtime::new()?.block_on(serve_http(address, &answer)),
+        "http" => tokio::runtime::Runtime::new()?.block_on(serve_http(address, &answer, None)),
+        "durable" => tokio::runtime::Runtime::new()?.block_on(serve_http(address, &answer, Some(journal()?))),
         "dns" => serve_dns(address, &answer),
         other => Err(format!("there is no floor for {other}").into()),
     }
 }
 
-async fn serve_http(address: &str, answer: &[u8]) -> Result<(), Box<dyn Error>> {
+/// What is written past the page cache.
+#[repr(align(4096))]
+struct Block([u8; 4096]);
+
+static BLOCK: Block = Block([1; 4096]);
+
+/// A file beside the data of the servers that is written as cheaply as theirs.
+fn journal() -> Result<&'static File, Box<dyn Error>> {
+    let file = tempfile::tempfile()?;
+    // where a file system cannot do that, nobody can
+    let _ = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
+    Ok(Box::leak(Box::new(file)))
+}
+
+async fn serve_http(address: &str, answer: &[u8], journal: Option<&'static File>) -> Result<(), Box<dyn Error>> {
     let end = answer.windows(4).position(|window| window == b"\r\n\r\n").ok_or("the answer has no end of headers")?;
     let body = Bytes::copy_from_slice(&answer[end + 4..]);
     let mut headers = HeaderMap::new();
@@ -119,9 +142,12 @@ async fn serve_http(address: &str, answer: &[u8]) -> Result<(), Box<dyn Error>> 
         let (headers, body) = (headers.clone(), body.clone());
         tokio::spawn(async move {
             let service = service_fn(|_: Request<Incoming>| {
+                // on the thread that answers: nobody is woken
+                let written =
+                    journal.map_or(Ok(()), |file| file.write_all_at(&BLOCK.0, 0).and_then(|()| file.sync_data()));
                 let mut response = Response::new(Full::new(body.clone()));
                 response.headers_mut().clone_from(&headers);
-                std::future::ready(Ok::<_, Infallible>(response))
+                std::future::ready(written.map(|()| response))
             });
             let mut builder = http1::Builder::new();
             // a client that goes away ends its connection, and that is all

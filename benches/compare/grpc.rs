@@ -1,5 +1,6 @@
 //! gRPC as a client speaks it who measures: one connection, messages by hand.
 
+use crate::load::Duplex;
 use bytes::{BufMut, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
@@ -23,6 +24,17 @@ where
     B: Body<Data: Send, Error: Into<Failure>> + Send + Unpin + 'static,
 {
     stream.set_nodelay(true)?;
+    handshake(stream).await
+}
+
+/// [`connect`] over any stream.
+///
+/// # Errors
+/// The same.
+pub async fn handshake<B>(stream: impl Duplex + 'static) -> Result<SendRequest<B>, Failure>
+where
+    B: Body<Data: Send, Error: Into<Failure>> + Send + Unpin + 'static,
+{
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender)

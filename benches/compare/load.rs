@@ -73,7 +73,7 @@ pub struct Outcome {
 }
 
 /// Both directions of a connection, plain or TLS.
-trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
@@ -93,18 +93,31 @@ impl Connection {
 
     /// Connects as client number so many.
     pub async fn open_as(number: usize, address: &str) -> std::io::Result<Connection> {
-        // what many of them keep is small: an answer of the watchers has a few hundred bytes
-        Ok(Connection { stream: Box::new(connect_as(number, address).await?), buffer: Vec::new() })
+        // room for the answer of a watcher, and used once: getting it from the system is no part of what is measured
+        Ok(Connection { stream: Box::new(connect_as(number, address).await?), buffer: vec![1; 4 << 10] })
     }
 
     /// Connects over TLS, if there is a configuration for it.
     async fn open_with(address: &str, tls: Option<&Arc<ClientConfig>>) -> std::io::Result<Connection> {
-        let mut connection = Connection::open(address).await?;
-        if let Some(config) = tls {
-            let name = ServerName::try_from("bench").map_err(std::io::Error::other)?;
-            connection.stream = Box::new(TlsConnector::from(config.clone()).connect(name, connection.stream).await?);
+        let connection = Connection::open(address).await?;
+        match tls {
+            Some(config) => connection.secured(config).await,
+            None => Ok(connection),
         }
-        Ok(connection)
+    }
+
+    /// Begins TLS.
+    pub async fn secured(self, config: &Arc<ClientConfig>) -> std::io::Result<Connection> {
+        let name = ServerName::try_from("bench").map_err(std::io::Error::other)?;
+        Ok(Connection {
+            stream: Box::new(TlsConnector::from(config.clone()).connect(name, self.stream).await?),
+            ..self
+        })
+    }
+
+    /// Its stream, for another protocol.
+    pub fn into_stream(self) -> Box<dyn Duplex> {
+        self.stream
     }
 
     /// Sends a prepared request and reads the whole answer; returns the status and the index header.
@@ -124,8 +137,8 @@ impl Connection {
         let head = std::str::from_utf8(&self.buffer[..head_end]).map_err(|_| broken())?;
         let status: u16 = head.get(9..12).and_then(|code| code.parse().ok()).ok_or_else(broken)?;
         let (mut length, mut chunked, mut index) = (0, false, 0);
-        for line in head.split("\r\n").skip(1) {
-            let Some((name, value)) = line.split_once(": ") else { continue };
+        for line in head.lines().skip(1) {
+            let Some((name, value)) = line.split_once(':') else { continue };
             if name.eq_ignore_ascii_case("content-length") {
                 length = value.trim().parse().map_err(|_| broken())?;
             } else if name.eq_ignore_ascii_case("transfer-encoding") {
@@ -176,23 +189,20 @@ pub async fn connect_as(number: usize, address: &str) -> std::io::Result<TcpStre
     const OF_ADDRESS: usize = 5000;
     let source = Ipv4Addr::new(127, 99, 0, (number / OF_ADDRESS) as u8 + 1);
     let socket = TcpSocket::new_v4()?;
+    socket.set_nodelay(true)?;
     socket.bind((source, 0).into())?;
     socket.connect(address.parse().map_err(std::io::Error::other)?).await
 }
 
-fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
-    haystack.windows(needle.len()).position(|window| window == needle)
+fn find<const N: usize>(haystack: &[u8], needle: &[u8; N]) -> Option<usize> {
+    haystack.windows(N).position(|window| window == needle)
 }
 
 /// The bytes of a request.
 pub fn request(method: &str, target: &str, body: &[u8]) -> Vec<u8> {
-    let mut bytes = format!("{method} {target} HTTP/1.1\r\nHost: bench\r\n").into_bytes();
-    if !body.is_empty() {
-        bytes.extend_from_slice(format!("Content-Length: {}\r\n", body.len()).as_bytes());
-    }
-    bytes.extend_from_slice(b"\r\n");
-    bytes.extend_from_slice(body);
-    bytes
+    let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
+    [method.as_bytes(), b" ", target.as_bytes(), b" HTTP/1.1\r\nHost: bench\r\n", length.as_bytes(), b"\r\n", body]
+        .concat()
 }
 
 /// Keeps `connections` busy for `duration`; `make` gives the request by connection and turn.

@@ -4,12 +4,13 @@
 //! cargo bench --bench compare -- tribune=target/dist/tribune consul=/path/to/consul [options]
 //!   --seconds N     length of each load, default 4
 //!   --rounds N      rounds per scenario, the median counts, default 3
-//!   --watchers N    default 5000
+//!   --watchers N    with a connection each, default 5000
+//!   --streams N     watchers that share connections by HTTP/2, default 0 = left out
 //!   --keys N        size of the million-keys scenario, default 0 = left out
 //!   --envoys N      that one agent configures, default 1000
 //!   --nodes N       of the large catalog, default 10000
-//!   --only A,B      of put, get, health, dns, watchers, keys, cluster, catalog, mesh, envoys
-//!   --floors        a column with the least that an HTTP get or a DNS question can cost on this machine
+//!   --only A,B      of put, get, health, dns, watchers, quiet, keys, cluster, catalog, mesh, envoys
+//!   --floors        a column with the least that a put, a get or a DNS question can cost on this machine
 //!   --envoy PATH    Envoy, for a column of its own in the rows of the mesh
 //!   --etcd PATH     etcd, for a column of its own in the rows of put, get and watchers
 //! ```
@@ -31,6 +32,7 @@ mod load;
 mod mesh;
 mod process;
 mod scenarios;
+mod watchers;
 
 use cluster::Cluster;
 use etcd::Etcd;
@@ -38,12 +40,14 @@ use process::Server;
 use scenarios::{Better, Figure, Figures};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use watchers::{Crowd, Over, SERVICE, Subject};
 
 struct Options {
     binaries: Vec<(String, String)>,
     seconds: f64,
     rounds: usize,
     watchers: usize,
+    streams: usize,
     keys: usize,
     envoys: usize,
     nodes: usize,
@@ -56,6 +60,11 @@ struct Options {
 impl Options {
     fn wants(&self, scenario: &str) -> bool {
         self.only.is_empty() || self.asks(scenario)
+    }
+
+    /// A single server of each binary.
+    fn servers(&self) -> Result<Vec<Server>, String> {
+        self.binaries.iter().enumerate().map(|(number, (name, binary))| Server::start(name, binary, number)).collect()
     }
 
     /// Place of another column.
@@ -83,6 +92,7 @@ fn options() -> Result<Options, String> {
         seconds: 4.0,
         rounds: 3,
         watchers: 5000,
+        streams: 0,
         keys: 0,
         envoys: 1000,
         nodes: 10_000,
@@ -99,6 +109,7 @@ fn options() -> Result<Options, String> {
             "--seconds" => options.seconds = value()?.parse().map_err(|_| format!("{arg} needs a number"))?,
             "--rounds" => options.rounds = value()?.parse().map_err(bad)?,
             "--watchers" => options.watchers = value()?.parse().map_err(bad)?,
+            "--streams" => options.streams = value()?.parse().map_err(bad)?,
             "--keys" => options.keys = value()?.parse().map_err(bad)?,
             "--envoys" => options.envoys = value()?.parse().map_err(bad)?,
             "--nodes" => options.nodes = value()?.parse().map_err(bad)?,
@@ -186,7 +197,11 @@ impl Table {
             for median in &medians {
                 cells.push(match median {
                     Some((value, remark)) => {
-                        let digits = if *value < 100.0 { 2 } else { 0 };
+                        let digits = match value {
+                            ..1.0 => 3,
+                            ..100.0 => 2,
+                            _ => 0,
+                        };
                         let text = format!("{value:.digits$} {unit}");
                         if remark.is_empty() { text } else { format!("{text} ({remark})") }
                     }
@@ -195,7 +210,7 @@ impl Table {
             }
             for other in medians.iter().skip(1) {
                 cells.push(match (&medians[0], other) {
-                    (Some((mine, _)), Some((theirs, _))) if *better == Better::Higher => {
+                    (Some((mine, _)), Some((theirs, _))) if *better == Better::Higher || mine > theirs => {
                         format!("{:.2} x", mine / theirs)
                     }
                     (Some((mine, _)), Some((theirs, _))) => format!("1/{:.2}", theirs / mine),
@@ -210,10 +225,14 @@ impl Table {
 
 async fn compare(options: Options) -> Result<(), String> {
     let mut table = Table::default();
-    if options.only.is_empty()
-        || options.only.iter().any(|only| !["cluster", "catalog", "mesh", "envoys"].contains(&only.as_str()))
-    {
+    if ["put", "get", "health", "dns", "keys"].iter().any(|scenario| options.wants(scenario)) {
         compare_servers(&options, &mut table).await?;
+    }
+    if options.wants("watchers") {
+        compare_watchers(&options, &mut table).await?;
+    }
+    if options.wants("quiet") {
+        compare_quiet(&options, &mut table).await?;
     }
     if options.wants("cluster") {
         compare_clusters(&options, &mut table).await?;
@@ -289,14 +308,55 @@ async fn compare_clusters(options: &Options, table: &mut Table) -> Result<(), St
     Ok(())
 }
 
+/// Those who wait, each time at a new server.
+async fn compare_watchers(options: &Options, table: &mut Table) -> Result<(), String> {
+    let crowds = [
+        Crowd { count: options.watchers, of: Subject::Key, over: Over::Http },
+        Crowd { count: options.watchers, of: SERVICE, over: Over::Http },
+        Crowd { count: options.watchers, of: SERVICE, over: Over::Https },
+        Crowd { count: options.streams, of: SERVICE, over: Over::Streams },
+        Crowd { count: options.streams, of: Subject::OwnKeys, over: Over::Streams },
+    ];
+    for round in 0..options.rounds {
+        for (number, (name, binary)) in options.binaries.iter().enumerate() {
+            eprintln!("round {} watchers {name}", round + 1);
+            for crowd in crowds.into_iter().filter(|crowd| crowd.count > 0) {
+                table.add(number, crowd.figures(&Server::start(name, binary, number)?).await?);
+            }
+        }
+        if let Some(binary) = &options.etcd {
+            table.add(options.column(etcd::NAME), Etcd::start(binary).await?.watchers(options.watchers).await?);
+        }
+    }
+    Ok(())
+}
+
+/// Single servers that nobody asks anything, and how near they come to that again when watchers have left.
+async fn compare_quiet(options: &Options, table: &mut Table) -> Result<(), String> {
+    // some of what they do comes twice a minute
+    const QUIET: Duration = Duration::from_secs(60);
+    eprintln!("quiet servers");
+    let servers = options.servers()?;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let before: Vec<f64> = servers.iter().map(Server::cpu_seconds).collect();
+    tokio::time::sleep(QUIET).await;
+    for (number, (server, before)) in servers.iter().zip(before).enumerate() {
+        let share = (server.cpu_seconds() - before) / QUIET.as_secs_f64() * 100.0;
+        table.add(number, vec![Figure::small("quiet server, CPU", share, "%")]);
+    }
+    let crowd = Crowd { count: options.watchers, of: SERVICE, over: Over::Http };
+    let left = servers.iter().map(|server| crowd.left_behind(server));
+    for (number, figures) in futures::future::try_join_all(left).await?.into_iter().enumerate() {
+        table.add(number, figures);
+    }
+    Ok(())
+}
+
 /// Single servers.
 async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), String> {
     let wanted = |name: &str| options.wants(name);
     let time = Duration::from_secs_f64(options.seconds);
-    let mut servers = Vec::new();
-    for (number, (name, binary)) in options.binaries.iter().enumerate() {
-        servers.push(Server::start(name, binary, number)?);
-    }
+    let servers = options.servers()?;
     let etcd = match &options.etcd {
         Some(binary) => Some((options.column(etcd::NAME), Etcd::start(binary).await?)),
         None => None,
@@ -338,14 +398,6 @@ async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), Str
     }
     for (number, server) in servers.iter().enumerate() {
         table.add(number, vec![Figure::small("RSS after load", server.rss_mib(), "MiB")]);
-        if wanted("watchers") {
-            eprintln!("watchers {}", server.name);
-            table.add(number, scenarios::watchers(server, options.watchers).await?);
-        }
-    }
-    if let Some((number, etcd)) = etcd.as_ref().filter(|_| wanted("watchers")) {
-        eprintln!("watchers {}", etcd::NAME);
-        table.add(*number, etcd.watchers(options.watchers).await?);
     }
     if options.keys > 0 && wanted("keys") {
         for (number, server) in servers.iter().enumerate() {

@@ -1,5 +1,7 @@
 //! The servers under comparison: start, readiness, memory and CPU as the kernel accounts them.
 
+use nix::time::{clock_getcpuclockid, clock_gettime};
+use nix::unistd::Pid;
 use rustls::{ClientConfig, RootCertStore};
 use std::fs;
 use std::io::{Read, Write};
@@ -220,6 +222,11 @@ impl Server {
         &self.binary
     }
 
+    /// Id of its process.
+    pub fn process(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Resident memory, MiB.
     pub fn rss_mib(&self) -> f64 {
         rss_mib(self.child.id())
@@ -243,11 +250,9 @@ pub fn rss_mib(process: u32) -> f64 {
 
 /// CPU time that a process has used so far, user and system, seconds.
 pub fn cpu_seconds(process: u32) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    let after_name = stat.rsplit_once(") ").map(|(_, rest)| rest).unwrap_or_default();
-    let fields: Vec<&str> = after_name.split(' ').collect();
-    let ticks = |position: usize| fields.get(position).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
-    (ticks(11) + ticks(12)) / 100.0
+    // its own clock counts nanoseconds, /proc hundredths of a second
+    let used = clock_getcpuclockid(Pid::from_raw(process as i32)).and_then(clock_gettime);
+    used.map_or(0.0, |used| Duration::from(used).as_secs_f64())
 }
 
 impl Drop for Server {

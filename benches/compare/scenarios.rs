@@ -1,9 +1,9 @@
 //! What is compared: one function a row group, each against one running server.
 
-use crate::load::{self, Connection, Outcome};
+use crate::load::{self, Outcome};
 use crate::process::Server;
+use crate::watchers::{Crowd, Over, Subject};
 use std::time::{Duration, Instant};
-use tokio::task::JoinHandle;
 
 /// How a figure is better.
 #[derive(Clone, Copy, PartialEq)]
@@ -56,6 +56,7 @@ pub const VALUE: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef01234
 pub const SERVER_CPU: &str = "server CPU";
 
 /// Rows that have a floor, and what is asked for there.
+pub const KV_PUT: (&str, &str) = ("KV put, 1 connections", "/v1/kv/write/0/0");
 pub const KV_GET: (&str, &str) = ("KV get default, 64 connections", "/v1/kv/read/100");
 pub const HEALTH: (&str, &str) = ("health ?passing, 3 instances", "/v1/health/service/three?passing");
 /// Row and type of the records.
@@ -81,10 +82,10 @@ pub async fn measured_by(
 }
 
 /// Registers `count` passing instances of a service on as many nodes.
-fn register(server: &Server, service: &str, count: usize) -> Result<(), String> {
+pub fn register(server: &Server, service: &str, count: usize) -> Result<(), String> {
     for number in 0..count {
         let body = format!(
-            r#"{{"Node":"n-{service}-{number}","Address":"127.1.{}.{}","Service":{{"Service":"{service}","ID":"{service}-{number}","Port":80,"Tags":["primary","v1"]}},"Check":{{"Name":"alive","Status":"passing","ServiceID":"{service}-{number}"}}}}"#,
+            r#"{{"Node":"n-{service}-{number}","Address":"127.1.{}.{}","Service":{{"Service":"{service}","ID":"{service}-{number}","Port":80,"Tags":["primary","v1"]}},"Check":{{"CheckID":"{service}-{number}","Name":"alive","Status":"passing","ServiceID":"{service}-{number}"}}}}"#,
             number / 250,
             number % 250 + 1
         );
@@ -97,20 +98,27 @@ fn register(server: &Server, service: &str, count: usize) -> Result<(), String> 
 pub fn prepare(server: &Server) -> Result<(), String> {
     register(server, "three", 3)?;
     register(server, "hundred", 100)?;
-    register(server, "watched", 3)?;
     for number in 0..1000 {
         server.must("PUT", &format!("/v1/kv/read/{number}"), VALUE)?;
     }
     Ok(())
 }
 
+/// A value that its key has not had before: a write that changes nothing costs less.
+pub fn new_value() -> Vec<u8> {
+    [&rand::random::<u64>().to_be_bytes(), &VALUE[8..]].concat()
+}
+
+/// The write of a connection at one of its turns.
+pub fn put_request(connection: usize, turn: u64) -> Vec<u8> {
+    load::request("PUT", &format!("/v1/kv/write/{connection}/{}", turn % 1000), &new_value())
+}
+
 /// KV writes at three widths.
 pub async fn put(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
     for connections in [1, 64, 256] {
-        let load = load::http(&server.http, connections, time, |connection, turn| {
-            load::request("PUT", &format!("/v1/kv/write/{connection}/{}", turn % 1000), VALUE)
-        });
+        let load = load::http(&server.http, connections, time, put_request);
         figures.extend(measured(server, &format!("KV put, {connections} connections"), load).await);
     }
     Ok(figures)
@@ -126,6 +134,12 @@ pub async fn get(server: &Server, time: Duration) -> Figures {
         });
         figures.extend(measured(server, &format!("KV get {mode}, 64 connections"), load).await);
     }
+    // no request is like another, so no answer can be given again
+    let load = load::http(&server.http, 64, time, |connection, turn| {
+        let key = (connection as u64 * 31 + turn) % 1000;
+        load::request("GET", &format!("/v1/kv/read/{key}?once={}", rand::random::<u64>()), b"")
+    });
+    figures.extend(measured(server, "KV get, never the same request", load).await);
     let load = load::http_over(Some(server.tls.clone()), &server.https, 64, time, |connection, turn| {
         let key = (connection as u64 * 31 + turn) % 1000;
         load::request("GET", &format!("/v1/kv/read/{key}"), b"")
@@ -158,80 +172,6 @@ pub async fn dns(server: &Server, time: Duration) -> Figures {
         figures.extend(measured(server, row, load::dns(&server.dns, 64, time, question)).await);
     }
     Ok(figures)
-}
-
-/// Many watchers of one service and one change.
-pub async fn watchers(server: &Server, count: usize) -> Figures {
-    watch(server, "watched", "n-watched-0", count).await.map(|watched| watched.rows(count))
-}
-
-/// What a change cost that many had waited for.
-pub struct Watched {
-    /// From the change to the last answer.
-    pub time: Duration,
-    /// How many got none.
-    pub failed: usize,
-    /// CPU time of the server, seconds.
-    pub cpu: f64,
-    /// Memory of the server while they waited, MiB.
-    pub rss: f64,
-}
-
-impl Watched {
-    /// Its rows, for so many who waited.
-    pub fn rows(&self, count: usize) -> Vec<Figure> {
-        let row = |what: &str| format!("{count} watchers, {what}");
-        vec![
-            self.time(&row("all answered")),
-            Figure::small(&row("server CPU of the change"), self.cpu * 1e3, "ms"),
-            Figure::small(&row("RSS"), self.rss, "MiB"),
-        ]
-    }
-
-    /// The time as a row.
-    fn time(&self, row: &str) -> Figure {
-        let mut time = Figure::small(row, self.time.as_secs_f64() * 1e3, "ms");
-        if self.failed > 0 {
-            time.remark = format!("failed {}", self.failed);
-        }
-        time
-    }
-}
-
-/// When all have their answers.
-pub async fn last_of(changed: Instant, waiting: Vec<JoinHandle<std::io::Result<Instant>>>) -> (Duration, usize) {
-    let (mut last, mut failed) = (changed, 0);
-    for task in waiting {
-        match tokio::time::timeout(Duration::from_secs(60), task).await {
-            Ok(Ok(Ok(answered))) => last = last.max(answered),
-            _ => failed += 1,
-        }
-    }
-    (last - changed, failed)
-}
-
-/// Lets so many wait for a service, each on a connection of its own, and changes the check of its instance on a node.
-async fn watch(server: &Server, service: &str, node: &str, count: usize) -> Result<Watched, String> {
-    let target = format!("/v1/health/service/{service}?passing");
-    let index = {
-        let mut connection = Connection::open(&server.http).await.map_err(|error| error.to_string())?;
-        connection.exchange(&load::request("GET", &target, b"")).await.map_err(|error| error.to_string())?.1
-    };
-    let waiting = load::request("GET", &format!("{target}&index={index}&wait=5m"), b"");
-    let mut tasks = Vec::with_capacity(count);
-    for number in 0..count {
-        let mut connection = Connection::open_as(number, &server.http).await.map_err(|error| error.to_string())?;
-        let waiting = waiting.clone();
-        tasks.push(tokio::spawn(async move { connection.exchange(&waiting).await.map(|_| Instant::now()) }));
-    }
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    let rss = server.rss_mib();
-    let (cpu, changed) = (server.cpu_seconds(), Instant::now());
-    let check = serde_json::json!({ "Name": "alive", "ServiceID": format!("{service}-0"), "Status": "passing", "Output": format!("{changed:?}") });
-    let body = serde_json::json!({ "Node": node, "SkipNodeUpdate": true, "Check": check });
-    server.must("PUT", "/v1/catalog/register", body.to_string().as_bytes())?;
-    let (time, failed) = last_of(changed, tasks).await;
-    Ok(Watched { time, failed, cpu: server.cpu_seconds() - cpu, rss })
 }
 
 /// A store of a million keys: load, memory, save and restore.
@@ -300,7 +240,7 @@ pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
         let address = format!("10.{}.{}.{}", node >> 16, node >> 8 & 255, node & 255);
         let id = format!("app-{service}-{id}");
         let body = format!(
-            r#"{{"Node":"node-{node}","Address":"{address}","Service":{{"Service":"app-{service}","ID":"{id}","Port":{},"Tags":["primary","v1"]}},"Check":{{"Name":"alive","Status":"passing","ServiceID":"{id}"}}}}"#,
+            r#"{{"Node":"node-{node}","Address":"{address}","Service":{{"Service":"app-{service}","ID":"{id}","Port":{},"Tags":["primary","v1"]}},"Check":{{"CheckID":"{id}","Name":"alive","Status":"passing","ServiceID":"{id}"}}}}"#,
             20_000 + number % 20
         );
         load::request("PUT", "/v1/catalog/register", body.as_bytes())
@@ -308,7 +248,8 @@ pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
     .await?;
     let filled = started.elapsed().as_secs_f64();
     let rss = server.rss_mib();
-    let watched = watch(server, "app-0", "node-0", FOLLOWERS).await?;
+    let watched =
+        Crowd { count: FOLLOWERS, of: Subject::Service("app-0", "node-0"), over: Over::Http }.watch(server).await?;
     let (saved, archive) = save(server)?;
     // before the restore: a start would read both, the snapshot and what replaced it
     server.restart()?;

@@ -1,0 +1,257 @@
+//! Many who wait for one change: what they take of a server while they wait, when they are told, and after they have left.
+
+use crate::grpc::{self, Failure};
+use crate::load::{self, Connection};
+use crate::process::{Server, cpu_seconds, rss_mib};
+use crate::scenarios::{Figure, Figures, VALUE, new_value, register};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty};
+use hyper::Request;
+use serde_json::json;
+use std::any::Any;
+use std::time::{Duration, Instant};
+use tokio::task::JoinHandle;
+
+/// Queries of one HTTP/2 connection: as many as servers allow.
+const STREAMS: usize = 250;
+
+/// Who has no answer so long after the change counts as failed.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// When the memory of a server is looked at after all have left.
+const AFTERWARDS: Duration = Duration::from_secs(60);
+
+/// How watchers are connected.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Over {
+    /// A connection each.
+    Http,
+    /// A connection with TLS each.
+    Https,
+    /// A stream each of connections with TLS and HTTP/2, as clients in Go have them. That needs few open files.
+    Streams,
+}
+
+/// What they wait for.
+#[derive(Clone, Copy)]
+pub enum Subject<'a> {
+    /// The same key.
+    Key,
+    /// Each for a key of its own; all are deleted at once.
+    OwnKeys,
+    /// A service, by its name and the node of its first instance.
+    Service(&'a str, &'a str),
+}
+
+/// A service with three instances.
+pub const SERVICE: Subject = Subject::Service("watched", "n-watched-0");
+
+impl Subject<'_> {
+    /// What watcher number so many asks for.
+    fn target(self, number: usize) -> String {
+        match self {
+            Subject::Key => "/v1/kv/watched/0?".to_owned(),
+            Subject::OwnKeys => format!("/v1/kv/watched/{number}?"),
+            Subject::Service(name, _) => format!("/v1/health/service/{name}?passing&"),
+        }
+    }
+
+    async fn make(self, server: &Server, count: usize) -> Result<(), String> {
+        let key = |number| load::request("PUT", &format!("/v1/kv/watched/{number}"), VALUE);
+        match self {
+            Subject::Key => load::each(&server.http, 1, 1, key).await,
+            Subject::OwnKeys => load::each(&server.http, 64, count, key).await,
+            Subject::Service(name, _) => register(server, name, 3),
+        }
+    }
+
+    fn change(self, server: &Server) -> Result<Vec<u8>, String> {
+        match self {
+            Subject::Key => server.must("PUT", "/v1/kv/watched/0", &new_value()),
+            Subject::OwnKeys => server.must("DELETE", "/v1/kv/watched/?recurse", b""),
+            Subject::Service(name, node) => {
+                let id = format!("{name}-0");
+                let check =
+                    json!({ "CheckID": id, "Name": "alive", "ServiceID": id, "Status": "passing", "Output": "new" });
+                let body = json!({ "Node": node, "SkipNodeUpdate": true, "Check": check });
+                server.must("PUT", "/v1/catalog/register", body.to_string().as_bytes())
+            }
+        }
+    }
+}
+
+/// Watchers that are all alike.
+#[derive(Clone, Copy)]
+pub struct Crowd<'a> {
+    /// How many.
+    pub count: usize,
+    /// What they wait for.
+    pub of: Subject<'a>,
+    /// How they are connected.
+    pub over: Over,
+}
+
+/// One who waits. It gives the time of its answer, and its connection: closing that is no part of what is measured.
+pub type Watcher = JoinHandle<Result<(Instant, Box<dyn Any + Send>), Failure>>;
+
+/// What a change cost that many had waited for.
+pub struct Watched {
+    /// From the change to the last answer.
+    time: Duration,
+    /// How many got none, or another.
+    failed: usize,
+    /// CPU time of the server, seconds.
+    cpu: f64,
+    /// Memory of the server while they waited, and when all had their answers, MiB.
+    rss: [f64; 2],
+}
+
+impl Watched {
+    /// Lets a server come to rest, makes a change, and waits for all.
+    pub async fn measure(
+        process: u32,
+        watchers: Vec<Watcher>,
+        change: impl Future<Output = Result<(), String>>,
+    ) -> Result<Watched, String> {
+        for _ in 0..60 {
+            let before = cpu_seconds(process);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if cpu_seconds(process) - before < 0.05 {
+                break;
+            }
+        }
+        let (count, waiting, cpu, changed) = (watchers.len(), rss_mib(process), cpu_seconds(process), Instant::now());
+        change.await?;
+        let (mut last, mut connections) = (changed, Vec::with_capacity(count));
+        for watcher in watchers {
+            if let Ok(Ok(Ok((answered, connection)))) =
+                tokio::time::timeout_at((changed + PATIENCE).into(), watcher).await
+                && answered > changed
+            {
+                last = last.max(answered);
+                connections.push(connection);
+            }
+        }
+        let (cpu, rss) = (cpu_seconds(process) - cpu, [waiting, rss_mib(process)]);
+        Ok(Watched { time: last - changed, failed: count - connections.len(), cpu, rss })
+    }
+
+    /// Its rows, for a server that had `before` MiB without them.
+    pub fn rows(&self, crowd: Crowd, before: f64) -> Vec<Figure> {
+        let row = |what: &str| crowd.row(what);
+        vec![
+            self.time(&row("all answered")),
+            Figure::small(&row("server CPU of the change"), self.cpu * 1e3, "ms"),
+            Figure::small(&row("RSS each"), (self.rss[0] - before) * 1024.0 / crowd.count as f64, "KiB"),
+            Figure::small(&row("RSS when answered"), self.rss[1], "MiB"),
+        ]
+    }
+
+    /// The time as a row.
+    pub fn time(&self, row: &str) -> Figure {
+        let mut time = Figure::small(row, self.time.as_secs_f64() * 1e3, "ms");
+        if self.failed > 0 {
+            time.remark = format!("failed {}", self.failed);
+        }
+        time
+    }
+}
+
+impl Crowd<'_> {
+    fn row(self, what: &str) -> String {
+        let of = match self.of {
+            Subject::Key => "a key",
+            Subject::OwnKeys => "a key each",
+            Subject::Service(..) => "a service",
+        };
+        let over = match self.over {
+            Over::Http => "",
+            Over::Https => " over HTTPS",
+            Over::Streams => " over HTTP/2",
+        };
+        format!("{} watchers of {of}{over}, {what}", self.count)
+    }
+
+    /// Its rows at a server that has done nothing else: memory that is free from before would hide theirs.
+    pub async fn figures(self, server: &Server) -> Figures {
+        self.of.make(server, self.count).await?;
+        let before = server.rss_mib();
+        let cpu = server.cpu_seconds();
+        let mut rows = self.watch(server).await?.rows(self, before);
+        let each = (server.cpu_seconds() - cpu) * 1e6 / self.count as f64;
+        rows.push(Figure::small(&self.row("server CPU each in all"), each, "µs"));
+        Ok(rows)
+    }
+
+    /// Memory of a server before they came, and a minute after they have left.
+    pub async fn left_behind(self, server: &Server) -> Figures {
+        let before = Figure::small(&self.row("RSS before"), server.rss_mib(), "MiB");
+        self.figures(server).await?;
+        tokio::time::sleep(AFTERWARDS).await;
+        Ok(vec![before, Figure::small(&self.row("RSS a minute after"), server.rss_mib(), "MiB")])
+    }
+
+    /// Lets them wait for what is there already, and changes it.
+    pub async fn watch(self, server: &Server) -> Result<Watched, String> {
+        let watchers = self.begin(server).await.map_err(|error| format!("{}: {error}", server.name))?;
+        Watched::measure(server.process(), watchers, async { self.of.change(server).map(drop) }).await
+    }
+
+    async fn begin(self, server: &Server) -> Result<Vec<Watcher>, Failure> {
+        // of the newest write, and so of nothing that has changed since
+        let mut first = Connection::open(&server.http).await?;
+        first.exchange(&load::request("PUT", "/v1/kv/first", &new_value())).await?;
+        let (_, index) = first.exchange(&load::request("GET", "/v1/kv/first", b"")).await?;
+        let target = |number| format!("{}index={index}&wait=10m", self.of.target(number));
+        let mut watchers = Vec::with_capacity(self.count);
+        while watchers.len() < self.count {
+            let number = watchers.len();
+            let address = if self.over == Over::Http { &server.http } else { &server.https };
+            let connection = Connection::open_as(number, address).await?;
+            match self.over {
+                Over::Http => watchers.push(alone(connection, &target(number))),
+                Over::Https => watchers.push(alone(connection.secured(&server.tls).await?, &target(number))),
+                Over::Streams => {
+                    let targets = (number..self.count).take(STREAMS).map(target);
+                    watchers.extend(together(server, connection, targets).await?);
+                }
+            }
+        }
+        Ok(watchers)
+    }
+}
+
+/// A watcher with a connection of its own.
+fn alone(mut connection: Connection, target: &str) -> Watcher {
+    let request = load::request("GET", target, b"");
+    tokio::spawn(async move { answered(connection.exchange(&request).await?.0, connection) })
+}
+
+/// Watchers that share a connection.
+async fn together(
+    server: &Server,
+    connection: Connection,
+    targets: impl Iterator<Item = String>,
+) -> Result<Vec<Watcher>, Failure> {
+    let mut tls = rustls::ClientConfig::clone(&server.tls);
+    tls.alpn_protocols = vec![b"h2".to_vec()];
+    let connection = connection.secured(&tls.into()).await?;
+    let sender = grpc::handshake(connection.into_stream()).await?;
+    let watcher = |target| {
+        let (mut sender, request) = (sender.clone(), Request::get(format!("https://bench{target}")));
+        tokio::spawn(async move {
+            let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new())?).await?.into_parts();
+            body.collect().await?;
+            answered(head.status.as_u16(), sender)
+        })
+    };
+    Ok(targets.map(watcher).collect())
+}
+
+fn answered(status: u16, connection: impl Any + Send) -> Result<(Instant, Box<dyn Any + Send>), Failure> {
+    if matches!(status, 200 | 404) {
+        Ok((Instant::now(), Box::new(connection)))
+    } else {
+        Err(format!("status {status}").into())
+    }
+}
