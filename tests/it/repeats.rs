@@ -123,16 +123,19 @@ fn what_is_kept_to_be_repeated_has_its_bounds() {
     agent.put_ok("/v1/kv/large", vec![b'x'; (64 << 10) + 1]);
     agent.put_ok("/v1/kv/small", vec![b'x'; 64 << 10]);
     let thrice = |target: &str| (0..3).for_each(|_| assert_eq!(agent.get(target).status, 200));
+    // an agent that was slow to start has been asked the same several times already
+    let before = counted(&agent, REPEATED);
+    let given_again = || counted(&agent, REPEATED) - before;
     thrice("/v1/kv/large?raw");
     thrice(&format!("/v1/kv/small?raw&{}", "x".repeat(1024)));
-    assert_eq!(counted(&agent, REPEATED), 0);
+    assert_eq!(given_again(), 0);
     let mut asked = 0;
     wait_until("the room is taken", || {
         for _ in 0..80 {
             asked += 1;
             thrice(&format!("/v1/kv/small?raw&{asked}"));
         }
-        (1..asked - 10).contains(&counted(&agent, REPEATED))
+        (1..asked - 10).contains(&given_again())
     });
     // and is made again
     repeated(&agent, || agent.get("/v1/kv/small?raw"));
