@@ -148,7 +148,7 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             biased;
             () = rights.changed() => true,
             changed = timeout_at(deadline, last.watch.changed()) => {
-                if changed.is_err() || last.watch.is_abandoned() {
+                if changed.is_err() {
                     break;
                 }
                 false
@@ -167,6 +167,8 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             // in a box, because the many who wait without it shall not have room for it
             Box::pin(server.admit(options.into())).await?;
         }
+        // The index of a restored state may be lower. Who got the old answer once more would go on waiting for a higher one, and keep what is gone.
+        let replaced = last.watch.is_abandoned();
         last = result(asking).await?;
         if last.found == Found::Absent {
             if absent {
@@ -174,7 +176,7 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             }
             absent = true;
         }
-        if last.index > seen {
+        if replaced || last.index > seen {
             break;
         }
     }

@@ -122,7 +122,7 @@ async fn an_empty_table_shows_index_one() {
 }
 
 #[tokio::test]
-async fn a_restore_wakes_every_watcher() {
+async fn a_restore_wakes_every_watcher_with_the_restored_state() {
     let server = server().await;
     put(&server, "k", "1").await;
     let archive = save(&server).await;
@@ -136,9 +136,9 @@ async fn a_restore_wakes_every_watcher() {
         tokio::task::yield_now().await;
     }
     restore(&server, archive).await;
-    watcher.await.expect("runs").expect("answered");
-    let restored = server.call::<KvsGet>(key("k")).await.expect("read").entries.expect("present");
-    assert_eq!(restored[0].value, Blob::from("1"));
+    let told = watcher.await.expect("runs").expect("answered");
+    assert!(told.meta.index < index, "an index that went down tells a client to begin anew");
+    assert_eq!(told.entries.expect("present")[0].value, Blob::from("1"));
 }
 
 #[tokio::test]
