@@ -139,6 +139,8 @@ async fn a_restore_wakes_every_watcher_with_the_restored_state() {
     let told = watcher.await.expect("runs").expect("answered");
     assert!(told.meta.index < index, "an index that went down tells a client to begin anew");
     assert_eq!(told.entries.expect("present")[0].value, Blob::from("1"));
+    let restored = server.call::<KvsGet>(key("k")).await.expect("read").entries.expect("present");
+    assert_eq!(restored[0].value, Blob::from("1"));
 }
 
 #[tokio::test]
