@@ -2,7 +2,7 @@
 
 use crate::load;
 use crate::process::Server;
-use crate::scenarios::{Figure, Figures, VALUE, put_request};
+use crate::scenarios::{Figure, Figures, VALUE, get_requests, put_request};
 use std::time::{Duration, Instant};
 
 /// A cluster of one binary; ended when dropped.
@@ -22,11 +22,13 @@ impl Cluster {
         for host in 1..=3 {
             servers.push(Server::spawn(name, binary, &address(host), &server_args)?);
         }
-        let client = Server::spawn(name, binary, &address(9), &joins)?;
-        let mut cluster = Cluster { servers, client };
-        for server in cluster.servers.iter_mut().chain([&mut cluster.client]) {
+        for server in &mut servers {
             server.wait_write()?;
         }
+        // as by default: that is also how often an idle agent looks whether it has to join again
+        let mut client = Server::spawn(name, binary, &address(9), &[&joins[..], &["-retry-interval=30s"]].concat())?;
+        client.wait_write()?;
+        let cluster = Cluster { servers, client };
         for key in 0..1000 {
             cluster.servers[0].must("PUT", &format!("/v1/kv/read/{key}"), VALUE)?;
         }
@@ -77,10 +79,7 @@ impl Cluster {
             let outcome = load::http(&server.http, 64, time, put_request);
             figures.push(Figure::rate(&format!("3 servers, KV put through {place}"), &outcome.await));
             for (mode, query) in [("default", ""), ("stale", "?stale"), ("consistent", "?consistent")] {
-                let outcome = load::http(&server.http, 64, time, move |connection, turn| {
-                    let key = (connection as u64 * 31 + turn) % 1000;
-                    load::request("GET", &format!("/v1/kv/read/{key}{query}"), b"")
-                });
+                let outcome = load::http(&server.http, 64, time, get_requests(query));
                 figures.push(Figure::rate(&format!("3 servers, KV get {mode} through {place}"), &outcome.await));
             }
         }

@@ -3,9 +3,9 @@
 //! One answers every HTTP request with the same answer, through hyper alone; another reads each DNS question with hickory and sends the same
 //! packet; a third is the first with one block written to the disk before each answer. All take their answer from a real server and run as processes of their own, so that their CPU time is measured in the same way.
 
-use crate::load::{self, Outcome};
-use crate::process::{Server, cpu_seconds};
-use crate::scenarios::{self, Figures, measured_by};
+use crate::load;
+use crate::process::{Server, cpu_seconds, sleeps};
+use crate::scenarios::{self, DNS_NAME, Figure, HEALTH, SERVER_CPU};
 use bytes::Bytes;
 use hickory_proto::op::Message;
 use http_body_util::Full;
@@ -28,8 +28,9 @@ use std::time::{Duration, Instant};
 pub const NAME: &str = "floor";
 
 /// A server that always says the same; ended when dropped.
-struct Floor {
-    address: String,
+pub struct Floor {
+    /// `ip:port`.
+    pub address: String,
     child: Child,
 }
 
@@ -57,8 +58,9 @@ impl Floor {
         Ok(floor)
     }
 
-    async fn measured(&self, row: &str, load: impl Future<Output = Outcome>) -> Figures {
-        Ok(measured_by(|| cpu_seconds(self.child.id()), scenarios::SERVER_CPU, row, load).await.into())
+    /// Id of its process.
+    pub fn process(&self) -> u32 {
+        self.child.id()
     }
 }
 
@@ -69,34 +71,61 @@ impl Drop for Floor {
     }
 }
 
-/// The rows of a scenario that have a floor, with the answers of this server.
-pub async fn figures(scenario: &str, server: &Server, time: Duration) -> Figures {
-    let mut figures = Vec::new();
-    let http = match scenario {
-        "get" => Some(scenarios::KV_GET),
-        "health" => Some(scenarios::HEALTH),
-        _ => None,
-    };
-    if let Some((row, target)) = http {
-        let answer = server.answer("GET", target, b"").ok_or_else(|| format!("no answer for {target}"))?;
-        let floor = Floor::start("http", server, &answer)?;
-        let load = load::http(&floor.address, 64, time, move |_, _| load::request("GET", target, b""));
-        figures.extend(floor.measured(row, load).await?);
+/// A kind of request that has a floor.
+#[derive(Clone, Copy)]
+pub enum Kind {
+    Put,
+    Get,
+    Health,
+    /// With the type of the records.
+    Dns(u16),
+}
+
+/// All of them, by their rows.
+pub const ROWS: [(&str, Kind); 5] = [
+    ("KV put at one connection", Kind::Put),
+    ("KV get", Kind::Get),
+    ("health of 3 instances", Kind::Health),
+    ("DNS A", Kind::Dns(1)),
+    ("DNS SRV", Kind::Dns(33)),
+];
+
+impl Kind {
+    /// Starts its floor, with the answer of this server.
+    pub fn floor(self, server: &Server) -> Result<Floor, String> {
+        let http = |method, target| server.answer(method, target, b"").ok_or_else(|| format!("no answer for {target}"));
+        let (protocol, answer) = match self {
+            Kind::Put => ("durable", http("PUT", "/v1/kv/write/0/0")),
+            Kind::Get => ("http", http("GET", "/v1/kv/read/100")),
+            Kind::Health => ("http", http("GET", HEALTH)),
+            Kind::Dns(kind) => ("dns", load::dns_answer(&server.dns, &load::dns_question(DNS_NAME, kind))),
+        };
+        Floor::start(protocol, server, &answer?)
     }
-    if scenario == "put" {
-        let (row, target) = scenarios::KV_PUT;
-        let answer = server.answer("PUT", target, b"").ok_or_else(|| format!("no answer for {target}"))?;
-        let floor = Floor::start("durable", server, &answer)?;
-        figures.extend(floor.measured(row, load::http(&floor.address, 1, time, scenarios::put_request)).await?);
+
+    /// Where a server takes it.
+    pub fn address(self, server: &Server) -> &str {
+        if matches!(self, Kind::Dns(_)) { &server.dns } else { &server.http }
     }
-    if scenario == "dns" {
-        for (row, kind) in scenarios::DNS {
-            let question = load::dns_question(scenarios::DNS_NAME, kind);
-            let floor = Floor::start("dns", server, &load::dns_answer(&server.dns, &question)?)?;
-            figures.extend(floor.measured(row, load::dns(&floor.address, 64, time, question)).await?);
+
+    /// What one request costs the process at an address.
+    pub async fn figures(self, row: &str, address: &str, process: u32, time: Duration) -> Vec<Figure> {
+        let (slept, cpu) = (sleeps(process), cpu_seconds(process));
+        let outcome = match self {
+            Kind::Put => load::http(address, 1, time, scenarios::put_request).await,
+            Kind::Get => load::http(address, 64, time, scenarios::get_requests("")).await,
+            Kind::Health => load::http(address, 64, time, |_, _| load::request("GET", HEALTH, b"")).await,
+            Kind::Dns(kind) => load::dns(address, 64, time, load::dns_question(DNS_NAME, kind)).await,
+        };
+        let each = |what: &str, all: f64, unit| {
+            Figure::small(&format!("{row}: {what} each"), all / outcome.latency.count() as f64, unit)
+        };
+        let mut figures = vec![each(SERVER_CPU, (cpu_seconds(process) - cpu) * 1e6, "µs")];
+        if matches!(self, Kind::Put) {
+            figures.extend([each("threads woken", sleeps(process) - slept, "times"), Figure::rate(row, &outcome)]);
         }
+        figures
     }
-    Ok(figures)
 }
 
 /// What the process of a floor does: serves the answer from its standard input until it is ended.

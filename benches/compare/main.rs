@@ -9,16 +9,15 @@
 //!   --keys N        size of the million-keys scenario, default 0 = left out
 //!   --envoys N      that one agent configures, default 1000
 //!   --nodes N       of the large catalog, default 10000
-//!   --only A,B      of put, get, health, dns, watchers, quiet, keys, cluster, catalog, mesh, envoys
-//!   --floors        a column with the least that a put, a get or a DNS question can cost on this machine
+//!   --only A,B      of put, get, health, dns, watchers, quiet, keys, cluster, floors, catalog, mesh, envoys
 //!   --envoy PATH    Envoy, for a column of its own in the rows of the mesh
 //!   --etcd PATH     etcd, for a column of its own in the rows of put, get and watchers
 //! ```
 //! All servers run during the whole comparison, each on its own loopback address with a data directory; every scenario
 //! goes round all of them in turn, so a machine that drifts does so for all. Ratios within one run are the result.
 //!
-//! Some are compared only when that is asked for: `--only catalog` a large catalog, `--only mesh` proxies, `--only envoys` agents that configure
-//! many Envoys.
+//! Some are compared only when that is asked for: `--only floors` the least that a put, a get or a DNS question can cost on this machine,
+//! `--only catalog` a large catalog, `--only mesh` proxies, `--only envoys` agents that configure many Envoys.
 //!
 //! A server whose name ends with `+acl` runs with access control and a token that may do most things: `on+acl=X off=X` with
 //! the same binary twice shows what that costs.
@@ -42,6 +41,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use watchers::{Crowd, Over, SERVICE, Subject};
 
+/// For how long idle agents are watched: some of what they do comes twice a minute.
+const QUIET: Duration = Duration::from_secs(60);
+
 struct Options {
     binaries: Vec<(String, String)>,
     seconds: f64,
@@ -52,7 +54,6 @@ struct Options {
     envoys: usize,
     nodes: usize,
     only: Vec<String>,
-    floors: bool,
     envoy: Option<String>,
     etcd: Option<String>,
 }
@@ -80,7 +81,7 @@ impl Options {
     fn names(&self) -> Vec<String> {
         let envoy = self.envoy.as_ref().filter(|_| self.asks("mesh")).map(|_| mesh::ENVOY);
         let etcd = self.etcd.as_ref().map(|_| etcd::NAME);
-        let floor = self.floors.then_some(floor::NAME);
+        let floor = self.asks("floors").then_some(floor::NAME);
         let others = [envoy, etcd, floor].into_iter().flatten().map(str::to_owned);
         self.binaries.iter().map(|(name, _)| name.clone()).chain(others).collect()
     }
@@ -97,7 +98,6 @@ fn options() -> Result<Options, String> {
         envoys: 1000,
         nodes: 10_000,
         only: Vec::new(),
-        floors: false,
         envoy: None,
         etcd: None,
     };
@@ -113,7 +113,6 @@ fn options() -> Result<Options, String> {
             "--keys" => options.keys = value()?.parse().map_err(bad)?,
             "--envoys" => options.envoys = value()?.parse().map_err(bad)?,
             "--nodes" => options.nodes = value()?.parse().map_err(bad)?,
-            "--floors" => options.floors = true,
             "--envoy" => options.envoy = Some(value()?),
             "--etcd" => options.etcd = Some(value()?),
             "--only" => options.only = value()?.split(',').map(str::to_owned).collect(),
@@ -228,6 +227,9 @@ async fn compare(options: Options) -> Result<(), String> {
     if ["put", "get", "health", "dns", "keys"].iter().any(|scenario| options.wants(scenario)) {
         compare_servers(&options, &mut table).await?;
     }
+    if options.asks("floors") {
+        compare_floors(&options, &mut table).await?;
+    }
     if options.wants("watchers") {
         compare_watchers(&options, &mut table).await?;
     }
@@ -255,6 +257,24 @@ async fn compare(options: Options) -> Result<(), String> {
         compare_proxies(&options, &mut table).await?;
     }
     table.print(&options.names());
+    Ok(())
+}
+
+/// Each kind of request at the servers and at its floor, in turns with nothing else between them.
+async fn compare_floors(options: &Options, table: &mut Table) -> Result<(), String> {
+    let servers = options.servers()?;
+    servers.iter().try_for_each(scenarios::prepare)?;
+    let time = Duration::from_secs_f64(options.seconds);
+    for (row, kind) in floor::ROWS {
+        eprintln!("floor {row}");
+        let floor = kind.floor(&servers[0])?;
+        for _ in 0..options.rounds {
+            for (number, server) in servers.iter().enumerate() {
+                table.add(number, kind.figures(row, kind.address(server), server.process(), time).await);
+            }
+            table.add(options.column(floor::NAME), kind.figures(row, &floor.address, floor.process(), time).await);
+        }
+    }
     Ok(())
 }
 
@@ -293,9 +313,10 @@ async fn compare_clusters(options: &Options, table: &mut Table) -> Result<(), St
         clusters.push(Cluster::start(name, binary, number)?);
     }
     tokio::time::sleep(Duration::from_secs(10)).await;
-    for (number, cluster) in clusters.iter().enumerate() {
-        eprintln!("idle cluster {}", options.binaries[number].0);
-        table.add(number, cluster.idle(Duration::from_secs(10)).await);
+    eprintln!("idle clusters");
+    let idle = clusters.iter().map(|cluster| cluster.idle(QUIET));
+    for (number, figures) in futures::future::join_all(idle).await.into_iter().enumerate() {
+        table.add(number, figures);
     }
     let time = Duration::from_secs_f64(options.seconds);
     for round in 0..options.rounds {
@@ -333,8 +354,6 @@ async fn compare_watchers(options: &Options, table: &mut Table) -> Result<(), St
 
 /// Single servers that nobody asks anything, and how near they come to that again when watchers have left.
 async fn compare_quiet(options: &Options, table: &mut Table) -> Result<(), String> {
-    // some of what they do comes twice a minute
-    const QUIET: Duration = Duration::from_secs(60);
     eprintln!("quiet servers");
     let servers = options.servers()?;
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -390,9 +409,6 @@ async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), Str
             }
             if let Some((number, etcd)) = etcd.as_ref().filter(|_| wanted(scenario)) {
                 table.add(*number, etcd.figures(scenario, time).await?);
-            }
-            if options.floors && wanted(scenario) {
-                table.add(options.column(floor::NAME), floor::figures(scenario, &servers[0], time).await?);
             }
         }
     }

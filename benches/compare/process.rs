@@ -240,12 +240,19 @@ impl Server {
 
 /// Resident memory of a process, MiB.
 pub fn rss_mib(process: u32) -> f64 {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let kib = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .and_then(|rest| rest.trim().trim_end_matches(" kB").trim().parse::<f64>().ok());
-    kib.unwrap_or(0.0) / 1024.0
+    status(Path::new(&format!("/proc/{process}")), "VmRSS:").unwrap_or(0.0) / 1024.0
+}
+
+/// How often the threads that a process has now have gone to sleep: for a client, for the disk, for each other.
+pub fn sleeps(process: u32) -> f64 {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| status(&thread.path(), "voluntary_ctxt_switches:")).sum()
+}
+
+/// A figure of a process or a thread, by its folder in `/proc`.
+fn status(dir: &Path, name: &str) -> Option<f64> {
+    let status = fs::read_to_string(dir.join("status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
 /// CPU time that a process has used so far, user and system, seconds.

@@ -55,12 +55,8 @@ pub const VALUE: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef01234
 /// Whose CPU time one request costs.
 pub const SERVER_CPU: &str = "server CPU";
 
-/// Rows that have a floor, and what is asked for there.
-pub const KV_PUT: (&str, &str) = ("KV put, 1 connections", "/v1/kv/write/0/0");
-pub const KV_GET: (&str, &str) = ("KV get default, 64 connections", "/v1/kv/read/100");
-pub const HEALTH: (&str, &str) = ("health ?passing, 3 instances", "/v1/health/service/three?passing");
-/// Row and type of the records.
-pub const DNS: [(&str, u16); 2] = [("DNS A over UDP", 1), ("DNS SRV over UDP", 33)];
+/// How a service of three instances is asked for.
+pub const HEALTH: &str = "/v1/health/service/three?passing";
 pub const DNS_NAME: &str = "three.service.consul";
 
 /// Runs a load: its rate, and what one request costs the server, which does not depend on what the load generator takes.
@@ -114,6 +110,14 @@ pub fn put_request(connection: usize, turn: u64) -> Vec<u8> {
     load::request("PUT", &format!("/v1/kv/write/{connection}/{}", turn % 1000), &new_value())
 }
 
+/// The reads of a connection at its turns, of a thousand keys.
+pub fn get_requests(query: &str) -> impl Fn(usize, u64) -> Vec<u8> {
+    move |connection, turn| {
+        let key = (connection as u64 * 31 + turn) % 1000;
+        load::request("GET", &format!("/v1/kv/read/{key}{query}"), b"")
+    }
+}
+
 /// KV writes at three widths.
 pub async fn put(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
@@ -128,22 +132,15 @@ pub async fn put(server: &Server, time: Duration) -> Figures {
 pub async fn get(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
     for (mode, query) in [("default", ""), ("stale", "?stale"), ("consistent", "?consistent")] {
-        let load = load::http(&server.http, 64, time, move |connection, turn| {
-            let key = (connection as u64 * 31 + turn) % 1000;
-            load::request("GET", &format!("/v1/kv/read/{key}{query}"), b"")
-        });
+        let load = load::http(&server.http, 64, time, get_requests(query));
         figures.extend(measured(server, &format!("KV get {mode}, 64 connections"), load).await);
     }
     // no request is like another, so no answer can be given again
     let load = load::http(&server.http, 64, time, |connection, turn| {
-        let key = (connection as u64 * 31 + turn) % 1000;
-        load::request("GET", &format!("/v1/kv/read/{key}?once={}", rand::random::<u64>()), b"")
+        get_requests(&format!("?once={}", rand::random::<u64>()))(connection, turn)
     });
     figures.extend(measured(server, "KV get, never the same request", load).await);
-    let load = load::http_over(Some(server.tls.clone()), &server.https, 64, time, |connection, turn| {
-        let key = (connection as u64 * 31 + turn) % 1000;
-        load::request("GET", &format!("/v1/kv/read/{key}"), b"")
-    });
+    let load = load::http_over(Some(server.tls.clone()), &server.https, 64, time, get_requests(""));
     figures.extend(measured(server, "KV get default over HTTPS, 64 connections", load).await);
     Ok(figures)
 }
@@ -151,7 +148,7 @@ pub async fn get(server: &Server, time: Duration) -> Figures {
 /// Health queries.
 pub async fn health(server: &Server, time: Duration) -> Figures {
     let rows = [
-        HEALTH,
+        ("health ?passing, 3 instances", HEALTH),
         ("health ?passing, 100 instances", "/v1/health/service/hundred?passing"),
         ("health with filter, 100 instances", "/v1/health/service/hundred?filter=Service.Port+%3D%3D+80"),
         ("catalog services", "/v1/catalog/services"),
@@ -167,7 +164,7 @@ pub async fn health(server: &Server, time: Duration) -> Figures {
 /// DNS questions.
 pub async fn dns(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
-    for (row, kind) in DNS {
+    for (row, kind) in [("DNS A over UDP", 1), ("DNS SRV over UDP", 33)] {
         let question = load::dns_question(DNS_NAME, kind);
         figures.extend(measured(server, row, load::dns(&server.dns, 64, time, question)).await);
     }
