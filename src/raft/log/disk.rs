@@ -5,7 +5,8 @@
 //! quarter of a segment would go to files of their own that are not synced at all; records are cut so that a whole leaf of
 //! them stays below. The periodic flusher is off: it would only add flushes that nobody waits for.
 //!
-//! New entries are in the [`Journal`] alone. The database gets them when that is full, in few large records, and before anything else is changed.
+//! New entries are in the [`Journal`] alone. The database gets them in few large records: from another thread when the journal runs short, and before
+//! anything else is changed.
 
 use super::backend::{Change, LogBackend, LogSource, Recovered};
 use super::journal::Journal;
@@ -18,6 +19,7 @@ use crate::RaftError;
 use crate::codec::{self, Reader};
 use crate::engine::{Entry, LogId, Vote};
 use bytes::{Bytes, BytesMut};
+use nix::sys::prctl::set_timerslack;
 use parking_lot::RwLock;
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -26,6 +28,7 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tribune_telemetry::metrics::Sample;
 
@@ -56,7 +59,7 @@ pub(super) struct Shared {
     young: RwLock<Young>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Young {
     entries: Vec<Entry>,
     /// Commit position when the last of them was written.
@@ -71,6 +74,8 @@ pub(crate) struct DiskLog {
     pub(super) mark: Mark,
     /// None where there was no room for it.
     pub(super) journal: Option<Journal>,
+    /// Brings the first of the young entries to the database, and says how many.
+    pub(super) mover: Option<JoinHandle<io::Result<usize>>>,
     pub(super) reserve: Reserve,
     /// Records below this index wait for their removal.
     pub(super) purge_below: u64,
@@ -96,7 +101,7 @@ pub(super) fn open_db(dir: &Path) -> Result<sled::Db, RaftError> {
     loop {
         match try_open_db(dir) {
             Err(RaftError::InUse(_)) if start.elapsed() < LOCK_PATIENCE => {
-                std::thread::sleep(Duration::from_millis(5));
+                thread::sleep(Duration::from_millis(5));
             }
             Err(RaftError::Corrupt { .. }) if remove_unfinished(dir) => {}
             outcome => return outcome,
@@ -111,6 +116,9 @@ fn remove_unfinished(dir: &Path) -> bool {
     unfinished.map(fs::remove_file).filter(Result::is_ok).count() > 0
 }
 
+/// How late the threads of sled may wake by the clock, nanoseconds. All seven would do so each second only to sleep again; work wakes them at once.
+const SLED_SLACK: u64 = 60_000_000_000;
+
 fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
     let config = sled::Config::new()
         .path(dir)
@@ -119,8 +127,12 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
         .flush_every_ms(None)
         .use_compression(false)
         .mode(sled::Mode::HighThroughput);
+    // its threads begin now and inherit that; 0 is what this one had
+    let _ = set_timerslack(SLED_SLACK);
     // sled asserts on what it reads: a damaged file must end in a message, not in a panic
-    match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| config.open())) {
+    let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| config.open()));
+    let _ = set_timerslack(0);
+    match opened {
         Ok(Ok(db)) => keep_to_owner(dir).map(|()| db).map_err(|error| RaftError::access(dir, error)),
         Ok(Err(sled::Error::Io(error))) if error.to_string().contains("could not acquire lock") => {
             Err(RaftError::InUse(dir.to_owned()))
@@ -190,8 +202,17 @@ impl DiskLog {
         mark.lower(recovered.last).map_err(|error| RaftError::access(&dir.join("end"), error))?;
         let purge_below = recovered.purged.map_or(0, |purged| purged.index + 1);
         let shared = Arc::new(Shared { dir: dir.to_owned(), db: RwLock::new(Some(db)), young: RwLock::default() });
-        let mut log =
-            DiskLog { shared, file, mark, journal, reserve, purge_below, failed: false, plenty: Cell::new(None) };
+        let mut log = DiskLog {
+            shared,
+            file,
+            mark,
+            journal,
+            mover: None,
+            reserve,
+            purge_below,
+            failed: false,
+            plenty: Cell::new(None),
+        };
         // what a crash has cut short may not be continued by writes to come
         if let Err(error) = log.settle() {
             log.keeps_journal(&error);
@@ -201,6 +222,8 @@ impl DiskLog {
 
     /// Sled stays unusable after a failed write; opening it again keeps what had been written.
     fn reopen(&mut self) -> io::Result<()> {
+        // however far it came, the journal has everything
+        let _ = self.moved();
         let mut db = self.shared.db.write();
         drop(db.take());
         rebuild::settle(&self.shared.dir)?;
@@ -213,17 +236,42 @@ impl DiskLog {
         Ok(())
     }
 
+    /// Empties the journal before it is full. Most of that is done by another thread, so that no write waits for thousands of earlier ones.
+    fn settle_in_time(&mut self) -> io::Result<()> {
+        match &self.mover {
+            Some(mover) if mover.is_finished() => self.settle()?,
+            // without a thread or a file for it, that is done when the journal is full
+            None if self.journal.as_ref().is_some_and(Journal::runs_short) => self.mover = self.start_mover().ok(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn start_mover(&self) -> io::Result<JoinHandle<io::Result<usize>>> {
+        let (db, file, young) = (self.shared.db()?, self.file.try_clone()?, self.shared.young.read().clone());
+        thread::Builder::new().name("raft-settle".into()).spawn(move || {
+            insert(&db, &young.entries, young.committed)?;
+            flush(&db, &file).map(|()| young.entries.len())
+        })
+    }
+
+    /// Waits for that thread; how many of the young entries the database has.
+    fn moved(&mut self) -> io::Result<usize> {
+        let Some(mover) = self.mover.take() else { return Ok(0) };
+        mover.join().unwrap_or_else(|_| Err(io::Error::other("the database under the log has failed")))
+    }
+
     /// Makes durable in the database what only the journal keeps.
     pub(super) fn settle(&mut self) -> io::Result<()> {
         if self.journal.as_ref().is_none_or(Journal::is_empty) {
             return Ok(());
         }
-        let db = self.shared.db()?;
+        let (moved, db) = (self.moved()?, self.shared.db()?);
         {
             let young = self.shared.young.read();
-            insert(&db, &young.entries, young.committed)?;
+            insert(&db, &young.entries[moved..], young.committed)?;
         }
-        self.flush(&db)?;
+        flush(&db, &self.file)?;
         self.shared.young.write().entries.clear();
         self.journal.as_mut().map_or(Ok(()), Journal::clear)
     }
@@ -231,11 +279,6 @@ impl DiskLog {
     /// Says why the journal stays as it is. Nothing is lost: the next start brings it to the database.
     fn keeps_journal(&self, error: &io::Error) {
         tracing::debug!(target: "agent.server.raft", %error, "the journal of the raft log stays as it is");
-    }
-
-    fn flush(&self, db: &sled::Db) -> io::Result<()> {
-        db.flush().map_err(sled_error)?;
-        self.file.sync_data()
     }
 
     /// Makes new entries durable in the journal; false for what has to be flushed at once, behind all that came before.
@@ -248,6 +291,7 @@ impl DiskLog {
         if self.mark.alone || new.iter().map(codec::entry_size).sum::<usize>() > LARGE {
             return Ok(false);
         }
+        self.settle_in_time()?;
         let records = record::pack(&new, committed);
         let add = |log: &mut DiskLog| log.journal.as_mut().map_or(Ok(false), |journal| journal.add(&records));
         if !add(self)? {
@@ -307,7 +351,7 @@ impl DiskLog {
             }
         }
         insert_run(&mut run)?;
-        self.flush(&db)?;
+        flush(&db, &self.file)?;
         self.mark.write(last, vote)
     }
 }
@@ -320,6 +364,7 @@ impl Drop for DiskLog {
         {
             self.keeps_journal(&error);
         }
+        let _ = self.moved();
         drop(self.shared.db.write().take());
     }
 }
@@ -410,6 +455,12 @@ fn newest(dir: &Path) -> PathBuf {
     let journal = dir.join("journal");
     let is_clear = Journal::is_clear(&journal).unwrap_or(false);
     if is_clear { dir.join("db") } else { journal }
+}
+
+/// Makes the database durable; `file` is its own.
+fn flush(db: &sled::Db, file: &File) -> io::Result<()> {
+    db.flush().map_err(sled_error)?;
+    file.sync_data()
 }
 
 /// Adds entries to the database.

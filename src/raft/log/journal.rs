@@ -117,6 +117,11 @@ impl Journal {
         self.file.sync_data()
     }
 
+    /// Whether no more room is left than may be needed while its records are brought elsewhere.
+    pub fn runs_short(&self) -> bool {
+        self.end >= SIZE / 4 * 3
+    }
+
     /// Whether there is nothing in it.
     pub fn is_empty(&self) -> bool {
         self.end == 0

@@ -127,6 +127,50 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
+fn nothing_is_lost_or_doubled_whatever_meets_the_emptying_of_the_journal() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, _) = open(dir.path());
+    let mut next = 0;
+    let append = |log: &mut DiskLog, next: &mut u64| {
+        log.commit(&[Change::Append(entries(1, *next..*next + 30, 2_000))], None).unwrap();
+        *next += 30;
+    };
+    for meets in ["a crash", "more entries", "a truncation", "a failed write", "a stop"] {
+        while log.mover.is_none() {
+            append(&mut log, &mut next);
+        }
+        match meets {
+            "a crash" => {
+                while log.mover.as_ref().is_some_and(|mover| !mover.is_finished()) {
+                    std::thread::yield_now();
+                }
+            }
+            "more entries" => (0..15).for_each(|_| append(&mut log, &mut next)),
+            "a truncation" => {
+                next -= 45;
+                log.commit(&[Change::TruncateAfter(Some(log_id(1, next - 1)))], None).unwrap();
+            }
+            "a failed write" => {
+                log.failed = true;
+                append(&mut log, &mut next);
+                log.settle().unwrap();
+            }
+            _ => {
+                drop(log);
+                log = open(dir.path()).0;
+            }
+        }
+        let copy = crashed(dir.path());
+        let (again, found) = open(copy.path());
+        assert_eq!(found.last, Some(log_id(1, next - 1)), "{meets}");
+        for log in [&log, &again] {
+            assert_eq!(shape(&log.source().read(0, next).unwrap()), expected(1, 0..next, 2_000), "{meets}");
+        }
+        log.settle().unwrap();
+    }
+}
+
+#[test]
 fn a_flipped_byte_in_the_journal_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
