@@ -167,9 +167,10 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             // in a box, because the many who wait without it shall not have room for it
             Box::pin(server.admit(options.into())).await?;
         }
+        let next = result(asking).await?;
         // The index of a restored state may be lower. Who got the old answer once more would go on waiting for a higher one, and keep what is gone.
-        let replaced = last.watch.is_abandoned();
-        last = result(asking).await?;
+        let replaced = last.watch.is_abandoned() && !next.watch.is_abandoned();
+        last = next;
         if last.found == Found::Absent {
             if absent {
                 seen = last.index;
