@@ -308,9 +308,8 @@ impl<S: Source> Lookups<'_, S> {
                 continue;
             }
             let Some(endpoint) = records::endpoint(row, &self.query.text, RecordType::SRV, wan) else { continue };
-            let node_name = node_name(&row.node, domain);
             let target = match endpoint {
-                Endpoint::Node(_) => node_name.clone(),
+                Endpoint::Node(_) => node_name(&row.node, domain),
                 Endpoint::Ip(ip) => records::hex_name(ip, datacenter, domain),
                 Endpoint::Host(host) => records::name(host),
             };
@@ -318,16 +317,23 @@ impl<S: Source> Lookups<'_, S> {
                 tracing::warn!(target: "agent.dns", node = %row.node.node, "no DNS name can be made for the instance");
                 continue;
             };
-            reply.answers.push(records::srv(owner, ttl, records::weight(row), port, target.clone()));
             match endpoint {
                 Endpoint::Node(ip) | Endpoint::Ip(ip) => {
                     reply.additionals.extend(records::address(&target, ttl, ip, RecordType::SRV));
                 }
                 Endpoint::Host(host) => reply.additionals.extend(Box::pin(self.resolved(host, Some(ttl))).await),
             }
-            if let (true, Some(owner)) = (self.settings.dns.enable_additional_node_meta_txt, node_name) {
-                reply.additionals.extend(records::metadata(&owner, ttl, &row.node));
+            if self.settings.dns.enable_additional_node_meta_txt
+                && row.node.meta.as_ref().is_some_and(|meta| !meta.is_empty())
+            {
+                let node = if matches!(endpoint, Endpoint::Node(_)) {
+                    Some(target.clone())
+                } else {
+                    node_name(&row.node, domain)
+                };
+                reply.additionals.extend(node.iter().flat_map(|node| records::metadata(node, ttl, &row.node)));
             }
+            reply.answers.push(records::srv(owner, ttl, records::weight(row), port, target));
         }
         reply
     }
