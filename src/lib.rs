@@ -26,6 +26,7 @@
 //! | [`filter`] | the expression language of `?filter=` |
 //! | [`telemetry`] | metrics and logs |
 //! | [`process`] | child processes |
+//! | [`tasks`] | when a task wakes a second thread |
 //! | [`types`] | domain structs |
 
 pub use tribune_acl as acl;
@@ -49,6 +50,7 @@ pub use tribune_rpc as rpc;
 pub use tribune_server as server;
 pub use tribune_sidecar as sidecar;
 pub use tribune_state as state;
+pub use tribune_tasks as tasks;
 pub use tribune_telemetry as telemetry;
 pub use tribune_tls as tls;
 pub use tribune_types as types;

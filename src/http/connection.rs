@@ -17,6 +17,7 @@ use hyper::service::{HttpService, service_fn};
 use hyper::{Method, Request, Response, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
@@ -53,6 +54,9 @@ const AGAIN_AND_CLOSE: &[u8] = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
 
 /// Bytes that most requests stay below.
 const USUAL_REQUEST: usize = 512;
+
+/// Bytes up to which head and body are copied together: `writev` takes the long way through the kernel, that of files.
+const SHORT_ANSWER: usize = 4096;
 
 /// Serves the requests of a connection until it ends or the listeners are closed. Not an asynchronous function, which would keep room
 /// for its arguments twice.
@@ -342,7 +346,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+        if slices.iter().map(|slice| slice.len()).sum::<usize>() > SHORT_ANSWER {
+            return Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        }
+        let mut whole = SmallVec::<[u8; SHORT_ANSWER]>::new();
+        slices.iter().for_each(|slice| whole.extend_from_slice(slice));
+        self.poll_write(cx, &whole)
     }
 
     fn is_write_vectored(&self) -> bool {

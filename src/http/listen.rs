@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tribune_agent::Agent;
 use tribune_agent::listener::{Socket, Stream};
+use tribune_tasks::repolled;
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Counter;
 use tribune_tls::text::{error_text, tls_error};
@@ -231,7 +232,8 @@ where
         client,
     };
     let api = api::of_connection(context.api.clone(), &Arc::new(origin), &requests);
-    serve_connection(&context.protocols, stream, api, phase).map(|ended| {
+    // hyper wakes its own task for the body of each request
+    repolled(serve_connection(&context.protocols, stream, api, phase)).map(|ended| {
         // all other ends are the client's affair
         if ended.is_err_and(|error| error.is_parse_too_large()) {
             limits::HTTP_HEADERS.exceeded();

@@ -5,7 +5,7 @@ use super::log::LOOK_BYTES;
 use super::log::disk::free_space;
 use super::log::writer::LOW;
 use super::snapshots::{Position, StoredSnapshot};
-use super::{Inner, Metrics, Raft, only_voter};
+use super::{Inner, Raft, is_alone};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};
 use rand::RngExt;
@@ -75,12 +75,10 @@ async fn watch_leadership(raft: Raft) {
         if *stop.borrow() {
             return;
         }
-        let (elected, alone) =
-            raft.metrics(|metrics| (metrics.state == ServerState::Leader, raft.leads_alone(metrics)));
-        // a leader without others has nobody to send heartbeats to, and nobody who would elect another
-        raft.0.engine.runtime_config().tick(!alone);
+        let (elected, alone) = raft
+            .metrics(|metrics| (metrics.state == ServerState::Leader, is_alone(&metrics.membership_config, raft.0.id)));
         let tick = match (elected, leads) {
-            _ if alone => ALONE,
+            (true, _) if alone => ALONE,
             (true, false) => ACKNOWLEDGED_SOON,
             _ => raft.0.config.lease() / 4,
         };
@@ -100,13 +98,6 @@ async fn watch_leadership(raft: Raft) {
 }
 
 impl Raft {
-    /// This server leads, and there is no other, not even one without a vote.
-    fn leads_alone(&self, metrics: &Metrics) -> bool {
-        metrics.state == ServerState::Leader
-            && metrics.membership_config.nodes().all(|(id, _)| *id == self.0.id)
-            && only_voter(&metrics.membership_config, self.0.id)
-    }
-
     /// Why nothing can be expected of this server any more.
     fn broken(&self) -> Option<String> {
         if self.0.log.is_broken() {

@@ -79,6 +79,7 @@ openraft::declare_raft_types!(
         Node = ServerNode,
         Term = u64,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, Uuid>,
+        AsyncRuntime = super::runtime::Runtime,
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;

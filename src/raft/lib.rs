@@ -28,6 +28,7 @@ use tribune_types::{Error, Index};
 use uuid::Uuid;
 
 pub mod archive;
+mod clock;
 mod codec;
 mod confirmations;
 mod duties;
@@ -42,6 +43,7 @@ mod net;
 mod proposals;
 mod recovery;
 mod restores;
+mod runtime;
 mod samples;
 mod serve;
 mod snapshots;
@@ -521,6 +523,11 @@ const STOPPED: &str = "raft stopped";
 
 fn parse_id(id: &str) -> Result<Uuid, Error> {
     Uuid::parse_str(id).map_err(|_| Error::new(format!("server id {id:?} is no UUID")))
+}
+
+/// There is no server but `id`, not even one without a vote.
+fn is_alone(membership: &StoredMembership, id: Uuid) -> bool {
+    membership.nodes().all(|(other, _)| *other == id) && only_voter(membership, id)
 }
 
 /// `id` decides alone. Every read asks for this, and `voter_ids` would make a set of all voters first.

@@ -12,7 +12,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tribune_state::{Command, DecodeError, Outcome, Store};
-use tribune_types::Index;
+use tribune_tasks::call_relief;
+use tribune_types::{Index, KvOp};
 
 /// Entries applied under one publish at most.
 const BATCH: usize = 512;
@@ -115,9 +116,12 @@ impl Machine {
     }
 
     /// Applies the commands collected so far and answers their proposers.
-    fn flush(&self, batch: &mut Batch) {
+    async fn flush(&self, batch: &mut Batch) {
         if batch.commands.is_empty() {
             return;
+        }
+        if !batch.is_brief() {
+            call_relief().await;
         }
         let outcomes = self.store.apply(&batch.commands);
         debug_assert_eq!(outcomes.len(), batch.commands.len(), "one outcome for each command");
@@ -258,6 +262,14 @@ struct Batch {
     responders: Vec<Option<ApplyResponder<TypeConfig>>>,
 }
 
+impl Batch {
+    /// Each command changes one key, and no other batch follows at once. What else there is may reach any number of rows.
+    fn is_brief(&self) -> bool {
+        let of_one_key = |command: &Command| matches!(command, Command::Kvs(request) if request.op != KvOp::DeleteTree);
+        self.commands.len() < BATCH && self.commands.iter().all(|(_, command)| of_one_key(command))
+    }
+}
+
 impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotData = StoredSnapshot;
     type SnapshotBuilder = Builder;
@@ -273,7 +285,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let mut batch = Batch::default();
         while let Some(item) = entries.next().await {
             if batch.commands.len() == BATCH {
-                self.flush(&mut batch);
+                self.flush(&mut batch).await;
             }
             let (Entry { log_id, payload }, responder) = item?;
             if self.passes_over(log_id, &payload) {
@@ -297,7 +309,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     continue;
                 }
                 Payload::Normal(proposal) => {
-                    self.flush(&mut batch);
+                    self.flush(&mut batch).await;
                     let outcome = self.restore(log_id, proposal).await?;
                     self.applied = Some(log_id);
                     self.report();
@@ -312,14 +324,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 Payload::Blank => {}
             }
             // proposers of earlier commands hear first
-            self.flush(&mut batch);
+            self.flush(&mut batch).await;
             self.applied = Some(log_id);
             self.report();
             if let Some(responder) = responder {
                 responder.send(Outcome::Done);
             }
         }
-        self.flush(&mut batch);
+        self.flush(&mut batch).await;
         Ok(())
     }
 

@@ -10,7 +10,10 @@ use super::machine::{Machine, Progress};
 use super::net::{Network, Transport};
 use super::restores::{ArchiveId, Others, Restores};
 use super::snapshots::{Position, Snapshots};
-use super::{Inner, Raft, RaftConfig, RaftError, confirmations, duties, only_voter, proposals, recovery};
+use super::{
+    Inner, Raft, RaftConfig, RaftError, clock, confirmations, duties, only_voter, proposals, recovery, runtime,
+};
+use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, RaftLogReader, SnapshotPolicy};
@@ -21,10 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tribune_state::Store;
+use tribune_tasks::together;
 use uuid::Uuid;
 
 /// Heartbeat at every multiplier: autopilot calls a server healthy whose last contact is less than 200 ms ago.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 /// Random part of the silence of the leader after which a server stands for election, at multiplier 1. The whole silence is
 /// this and the longest of it once more, during which nobody votes for anybody else: 0.7 to 0.9 s, a little shorter than the
 /// reference's 1 s, because heartbeats do not wait behind entries here.
@@ -210,7 +214,7 @@ pub(crate) async fn start(
     let Opened { log, snapshots, machine, restores, progress } = opened;
     let prepared = machine.prepared();
     let refused = |error: &dyn std::fmt::Display| RaftError::Engine(format!("raft could not start: {error}"));
-    let engine = openraft::Raft::new(id, engine_config, Network(transport.clone()), log.clone(), machine)
+    let engine = openraft::Raft::build(id, engine_config, Network(transport.clone()), log.clone(), machine)
         .await
         .map_err(|error| refused(&error))?;
     let stop = watch::Sender::new(false);
@@ -242,9 +246,14 @@ pub(crate) async fn start(
         snapshot_rules: watch::Sender::new(config.snapshots),
         config,
     }));
+    let mut tasks = vec![
+        clock::run(raft.clone()).boxed(),
+        proposals::run(raft.clone(), proposed).boxed(),
+        confirmations::run(raft.clone(), unconfirmed).boxed(),
+    ];
+    tasks.extend(runtime::start(&raft.0.engine));
+    tokio::spawn(together(tasks).map_err(|error| refused(&error))?);
     duties::start(&raft);
-    tokio::spawn(proposals::run(raft.clone(), proposed));
-    tokio::spawn(confirmations::run(raft.clone(), unconfirmed));
     let initialized = raft.0.engine.is_initialized().await.map_err(|error| refused(&error))?;
     if !initialized && raft.0.config.bootstrap {
         let node = ServerNode { address: raft.0.config.address.clone() };

@@ -216,3 +216,17 @@ fn hot_paths_cost_what_they_did() {
         "these paths have grown by more than {most} %:\n{grown}If they must, `TRIBUNE_WRITE_COSTS=1 cargo test --test it hot_paths` writes the new figures."
     );
 }
+
+#[test]
+fn a_write_that_comes_alone_wakes_one_thread_of_the_runtime() {
+    let agent = AgentBuilder::new(BINARY, false).start();
+    let mut client = Client::new(&agent).expect("the agent listens");
+    let asleep = || wait_for("all threads sleep", || agent.sleeps("tribune"));
+    // not each one: timers wake threads too
+    wait_until("a write wakes one thread, for its request and for its flush", || {
+        let before = asleep();
+        client.ask("PUT", "/v1/kv/written", VALUE);
+        let woken = asleep().into_iter().zip(before).map(|(after, before)| after.abs_diff(before));
+        matches!(woken.filter(|times| *times > 0).collect::<Vec<_>>()[..], [1 | 2])
+    });
+}

@@ -1,0 +1,34 @@
+//! When the engine has to look at the time. Left to itself it does so fifty times a second on every server, which was most of what a quiet cluster cost.
+
+use super::start::HEARTBEAT;
+use super::{Raft, is_alone};
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use std::time::Duration;
+
+/// Sends the heartbeats of a leader, and lets the engine's own clock run only while an election may be near. Ends with the engine.
+pub(crate) async fn run(raft: Raft) {
+    let (engine, lease) = (&raft.0.engine, raft.0.config.lease());
+    let mut roles = engine.server_metrics();
+    loop {
+        let (state, alone) = {
+            let role = roles.borrow_watched();
+            (role.state, is_alone(&role.membership_config, raft.0.id))
+        };
+        // nobody stands for election within the lease of a leader
+        let lease_left = (*raft.0.heard.lock()).and_then(|heard| lease.checked_sub(heard.elapsed()));
+        let (ticks, pause) = match (state, lease_left) {
+            (ServerState::Leader, _) if alone => (false, Duration::MAX),
+            (ServerState::Leader, _) => (false, HEARTBEAT),
+            (ServerState::Follower | ServerState::Learner, Some(left)) if !alone => (false, left),
+            _ => (true, lease),
+        };
+        engine.runtime_config().tick(ticks);
+        if state == ServerState::Leader && engine.trigger().heartbeat().await.is_err() {
+            return;
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(pause, roles.changed()).await {
+            return;
+        }
+    }
+}
