@@ -463,18 +463,11 @@ impl TestAgent {
         line.trim_start_matches(':').trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
     }
 
-    /// How often each of its threads with this name has gone to sleep; none while one of them is awake.
-    pub fn sleeps(&self, name: &str) -> Option<Vec<u64>> {
-        let mut sleeps = Vec::new();
-        for thread in fs::read_dir(format!("/proc/{}/task", self.child.id())).ok()? {
-            let status = fs::read_to_string(thread.ok()?.path().join("status")).ok()?;
-            let field = |field: &str| status.lines().find_map(|line| line.strip_prefix(field)).map(str::trim);
-            if field("Name:")? == name {
-                field("State:").filter(|state| state.starts_with('S'))?;
-                sleeps.push(field("voluntary_ctxt_switches:")?.parse().ok()?);
-            }
-        }
-        Some(sleeps)
+    /// The folders in `/proc` of its threads whose names begin so.
+    pub fn threads(&self, name: &str) -> Vec<PathBuf> {
+        let all = fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("the process runs").flatten();
+        let is_named = |dir: &PathBuf| fs::read_to_string(dir.join("comm")).is_ok_and(|own| own.starts_with(name));
+        all.map(|thread| Path::new("/proc").join(thread.file_name())).filter(is_named).collect()
     }
 
     /// Waits until the agent leads and its node is in the catalog; a member of a cluster until HTTP answers.

@@ -127,10 +127,11 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
         .flush_every_ms(None)
         .use_compression(false)
         .mode(sled::Mode::HighThroughput);
-    // its threads begin now and inherit that; 0 is what this one had
+    // its threads begin when it first reads or writes, and inherit the slack; 0 is what this one had
+    let open = || config.open().and_then(|db| if db.was_recovered() { Ok(db) } else { db.flush().map(|_| db) });
     let _ = set_timerslack(SLED_SLACK);
     // sled asserts on what it reads: a damaged file must end in a message, not in a panic
-    let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| config.open()));
+    let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
     let _ = set_timerslack(0);
     match opened {
         Ok(Ok(db)) => keep_to_owner(dir).map(|()| db).map_err(|error| RaftError::access(dir, error)),
