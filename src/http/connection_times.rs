@@ -264,6 +264,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
                 }
                 this.poll_end(cx).map(Ok)
             }
+            // TLS that ends without `close_notify`: the requests before that were whole all the same
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                this.poll_end(cx).map(|()| Err(error))
+            }
             Poll::Ready(failed) => Poll::Ready(failed),
             // an idle connection ends as if the client had closed it
             Poll::Pending => match ready!(this.poll_silence(cx)) {

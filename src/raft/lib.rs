@@ -373,8 +373,9 @@ impl Raft {
     pub fn stats(&self) -> BTreeMap<String, String> {
         let (index, peers) = self.configuration();
         let state = self.metrics(|metrics| match metrics.state {
-            ServerState::Leader => "Leader",
-            ServerState::Candidate => "Candidate",
+            ServerState::Leader if self.leads(metrics, self.0.config.election_limit()) => "Leader",
+            // the engine stays leader without a quorum
+            ServerState::Leader | ServerState::Candidate => "Candidate",
             ServerState::Shutdown => "Shutdown",
             ServerState::Follower | ServerState::Learner => "Follower",
         });

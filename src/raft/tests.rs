@@ -395,6 +395,7 @@ async fn an_isolated_leader_stops_leading_and_follows_when_it_is_back() {
     lost.expect("it notices").unwrap();
     assert!(!cluster.members[first].raft.has_lease());
     assert_eq!(cluster.members[first].raft.leader(), None);
+    assert_eq!(cluster.members[first].raft.stats()["state"], "Candidate");
     let second = cluster.leader(&[first]).await;
     cluster.write(second, "a", "1").await;
     assert_eq!(value(&cluster.members[first].store, "a"), None);

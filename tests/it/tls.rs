@@ -65,6 +65,18 @@ fn https_keeps_connections_resumes_sessions_and_speaks_both_versions_of_http() {
 }
 
 #[test]
+fn a_whole_request_is_answered_although_tls_ends_without_its_last_word() {
+    let authority = Authority::new("one");
+    let files = authority.make("agent", &["agent.test"], Life::Valid);
+    let agent = dev().file("tls.hcl", &https(&files, "")).start();
+    for _ in 0..20 {
+        let mut tls = Tls::connect(&authority.client(None), &address(&agent), "agent.test", &[]).expect("a handshake");
+        tls.send(b"PUT /v1/kv/half HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\na").expect("sent");
+        assert_eq!(tls.last_answer().expect("an answer").status, 200);
+    }
+}
+
+#[test]
 fn the_command_line_reaches_an_agent_over_mutual_tls_by_flags_and_by_environment() {
     let (authority, other) = (Authority::new("one"), Authority::new("other"));
     let files = authority.make("agent", &["agent.test"], Life::Valid);

@@ -235,6 +235,12 @@ impl Tls {
         self.0.read(into)
     }
 
+    /// Closes the sending half without a word of TLS, and reads an answer.
+    pub fn last_answer(mut self) -> std::io::Result<Response> {
+        self.0.get_ref().sock.shutdown(std::net::Shutdown::Write)?;
+        read_response(&mut self.0, false)
+    }
+
     /// GET over HTTP/1.1, keeping the connection.
     pub fn get(&mut self, target: &str) -> std::io::Result<Response> {
         self.request("GET", target, &[], b"")
