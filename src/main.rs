@@ -1,9 +1,10 @@
-//! Hands the arguments to the command line.
+//! Hands the arguments to the command line, and has what a program has only once: its allocator, and how it compares bytes.
 
 use libmimalloc_sys::{
     mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
 use std::alloc::{GlobalAlloc, Layout};
+use std::ffi::{c_int, c_void};
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
@@ -57,6 +58,23 @@ unsafe impl GlobalAlloc for MiMalloc {
         };
         moved.cast()
     }
+}
+
+/// What the compiler calls for `==` on texts and bytes, in the place of the C library's function of that name.
+///
+/// An empty `String` points to no memory. With AVX-512 glibc reads there all the same, under a mask, and the processor takes the time of thirty
+/// comparisons to find that this is no fault. Most texts of a request or a row are empty.
+///
+/// # Safety
+/// Both point to `length` bytes.
+#[allow(unsafe_code)]
+#[unsafe(no_mangle)]
+unsafe extern "C" fn bcmp(left: *const c_void, right: *const c_void, length: usize) -> c_int {
+    unsafe extern "C" {
+        fn memcmp(left: *const c_void, right: *const c_void, length: usize) -> c_int;
+    }
+    // SAFETY: it wants the same
+    if length == 0 { 0 } else { unsafe { memcmp(left, right, length) } }
 }
 
 #[cfg(test)]
