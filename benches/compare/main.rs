@@ -9,7 +9,7 @@
 //!   --keys N        size of the million-keys scenario, default 0 = left out
 //!   --envoys N      that one agent configures, default 1000
 //!   --nodes N       of the large catalog, default 10000
-//!   --only A,B      of put, get, health, dns, watchers, quiet, keys, cluster, floors, catalog, mesh, envoys
+//!   --only A,B      of put, get, health, changes, dns, watchers, quiet, keys, cluster, floors, catalog, mesh, envoys
 //!   --envoy PATH    Envoy, for a column of its own in the rows of the mesh
 //!   --etcd PATH     etcd, for a column of its own in the rows of put, get and watchers
 //! ```
@@ -224,7 +224,7 @@ impl Table {
 
 async fn compare(options: Options) -> Result<(), String> {
     let mut table = Table::default();
-    if ["put", "get", "health", "dns", "keys"].iter().any(|scenario| options.wants(scenario)) {
+    if ["put", "get", "health", "changes", "dns", "keys"].iter().any(|scenario| options.wants(scenario)) {
         compare_servers(&options, &mut table).await?;
     }
     if options.asks("floors") {
@@ -393,7 +393,7 @@ async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), Str
         table.add(*number, vec![etcd.idle()]);
     }
     for round in 0..options.rounds {
-        for scenario in ["put", "get", "health", "dns"] {
+        for scenario in ["put", "get", "health", "changes", "dns"] {
             for (number, server) in servers.iter().enumerate() {
                 if !wanted(scenario) {
                     continue;
@@ -403,6 +403,7 @@ async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), Str
                     "put" => scenarios::put(server, time).await,
                     "get" => scenarios::get(server, time).await,
                     "health" => scenarios::health(server, time).await,
+                    "changes" => scenarios::changes(server, time).await,
                     _ => scenarios::dns(server, time).await,
                 };
                 table.add(number, figures?);

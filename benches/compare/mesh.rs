@@ -2,7 +2,7 @@
 //! calling service and one for each service that is called, with mutual TLS between them. The services themselves are here.
 
 use crate::load::{self, Connection, Histogram, Outcome};
-use crate::process::{Server, cpu_seconds, rss_mib, run};
+use crate::process::{Server, cpu_seconds, rss_mib, run, stop};
 use crate::scenarios::{Figure, measured_by};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -31,8 +31,7 @@ struct Proxy(Child);
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        stop(&mut self.0);
     }
 }
 

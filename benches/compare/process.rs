@@ -1,5 +1,6 @@
 //! The servers under comparison: start, readiness, memory and CPU as the kernel accounts them.
 
+use nix::sys::signal::{Signal, kill};
 use nix::time::{clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 use rustls::{ClientConfig, RootCertStore};
@@ -262,10 +263,26 @@ pub fn cpu_seconds(process: u32) -> f64 {
     used.map_or(0.0, |used| Duration::from(used).as_secs_f64())
 }
 
+/// Time that a process has to end by itself: a client agent says goodbye first.
+const STOP: Duration = Duration::from_secs(10);
+
+/// Ends a process as a service manager would. A program that is trained (`packaging/train`) writes down what it has run when it ends by itself.
+pub fn stop(child: &mut Child) {
+    let asked = Instant::now();
+    let runs = |child: &mut Child| matches!(child.try_wait(), Ok(None));
+    // the id of one that has ended may be another's by now
+    if runs(child) && kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).is_ok() {
+        while runs(child) && asked.elapsed() < STOP {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+    let _ = child.kill();
+    let _ = child.wait();
+}
+
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        stop(&mut self.child);
         let _ = fs::remove_dir_all(&self.dir);
     }
 }

@@ -77,15 +77,19 @@ pub async fn measured_by(
     [Figure::rate(row, &outcome), Figure::small(&format!("{row}: {whose} each"), each, "µs")]
 }
 
+/// The registration of a passing instance of a service on a node of its own, whose check has said `output`.
+fn instance(service: &str, number: usize, output: &str) -> String {
+    format!(
+        r#"{{"Node":"n-{service}-{number}","Address":"127.1.{}.{}","Service":{{"Service":"{service}","ID":"{service}-{number}","Port":80,"Tags":["primary","v1"]}},"Check":{{"CheckID":"{service}-{number}","Name":"alive","Status":"passing","ServiceID":"{service}-{number}","Output":"{output}"}}}}"#,
+        number / 250,
+        number % 250 + 1
+    )
+}
+
 /// Registers `count` passing instances of a service on as many nodes.
 pub fn register(server: &Server, service: &str, count: usize) -> Result<(), String> {
     for number in 0..count {
-        let body = format!(
-            r#"{{"Node":"n-{service}-{number}","Address":"127.1.{}.{}","Service":{{"Service":"{service}","ID":"{service}-{number}","Port":80,"Tags":["primary","v1"]}},"Check":{{"CheckID":"{service}-{number}","Name":"alive","Status":"passing","ServiceID":"{service}-{number}"}}}}"#,
-            number / 250,
-            number % 250 + 1
-        );
-        server.must("PUT", "/v1/catalog/register", body.as_bytes())?;
+        server.must("PUT", "/v1/catalog/register", instance(service, number, "").as_bytes())?;
     }
     Ok(())
 }
@@ -157,6 +161,26 @@ pub async fn health(server: &Server, time: Duration) -> Figures {
     for (row, target) in rows {
         let load = load::http(&server.http, 64, time, move |_, _| load::request("GET", target, b""));
         figures.extend(measured(server, row, load).await);
+    }
+    Ok(figures)
+}
+
+/// A write, and then a read of what it has changed: no answer that was kept is of use.
+pub async fn changes(server: &Server, time: Duration) -> Figures {
+    let key = || load::request("PUT", "/v1/kv/read/0", &new_value());
+    let check = || {
+        let body = instance("hundred", 0, &rand::random::<u64>().to_string());
+        load::request("PUT", "/v1/catalog/register", body.as_bytes())
+    };
+    let rows = [
+        ("a key changes, 1000 are read", key as fn() -> Vec<u8>, "/v1/kv/read/?recurse"),
+        ("a check changes, 100 instances are read", check, "/v1/health/service/hundred?passing"),
+        ("a check changes, 100 are filtered", check, "/v1/health/service/hundred?filter=Service.Port+%3D%3D+80"),
+    ];
+    let mut figures = Vec::new();
+    for (row, write, target) in rows {
+        let in_turns = move |_, turn| if turn % 2 == 0 { write() } else { load::request("GET", target, b"") };
+        figures.extend(measured(server, row, load::http(&server.http, 1, time, in_turns)).await);
     }
     Ok(figures)
 }
