@@ -125,10 +125,10 @@ fn servers_and_a_client_agent_are_upgraded_while_clients_go_on() {
 #[test]
 fn a_new_server_takes_the_place_of_one_that_leaves() {
     const SECTION: &str = "Replace a server";
-    let mut cluster = cluster_with(3, |builder| builder.hcl("autopilot { server_stabilization_time = \"2s\" }"));
+    let mut cluster = cluster_with(3, |builder| builder.hcl("autopilot { server_stabilization_time = \"3s\" }"));
     let client = cluster.start_client("c1");
     // right after an election health alone decides
-    std::thread::sleep(std::time::Duration::from_millis(2500));
+    std::thread::sleep(std::time::Duration::from_millis(4000));
     let desk = Desk::new();
     let old = cluster.leader();
     let (old_name, old_id) = (cluster.servers[old].name.clone(), node_id(&cluster.servers[old]));

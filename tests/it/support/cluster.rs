@@ -49,7 +49,8 @@ pub fn member(name: &str) -> AgentBuilder {
 
 /// [`member`] with any binary that takes this command line.
 pub fn member_of(binary: &str, name: &str) -> AgentBuilder {
-    AgentBuilder::member(binary, name).file("fast.hcl", FAST)
+    // files are read in the order of their names, and what a test adds shall win
+    AgentBuilder::member(binary, name).file("0-fast.hcl", FAST)
 }
 
 /// A list as configuration files write it.
