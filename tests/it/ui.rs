@@ -276,6 +276,7 @@ fn without_a_leader_the_page_shows_what_the_servers_still_know() {
     wait_until("nobody leads", || cluster.servers[0].get("/v1/status/leader").text().trim() == "\"\"");
     browser.open("/ui/dc1/services");
     browser.see(&["No server leads", "payments 1 healthy"]);
+    browser.miss(&["Nothing is broken"]);
 }
 
 #[test]

@@ -105,14 +105,17 @@ fn page(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
         page.problem(problem);
     }
     let end = match (overview.more_problems, overview.problems.is_empty() && faults.is_empty()) {
-        (0, true) => "Nothing is broken.".to_owned(),
-        (0, false) => String::new(),
+        (0, true) if has_leader => "Nothing is broken.".to_owned(),
+        (0, _) => String::new(),
         (more, _) => format!("and {more} more problems"),
     };
     page.line("");
     page.line(&end);
     page.text.trim_end().to_owned()
 }
+
+/// Only a leader finds out how the servers are.
+const LAST_KNOWN: &str = " when one last led";
 
 struct Page {
     text: String,
@@ -144,7 +147,7 @@ impl Page {
     fn servers(&mut self, datacenter: &str, servers: Option<&ServerSummary>, has_leader: bool) {
         let known = servers.map(|ServerSummary { total, healthy, leader, leader_since, .. }| {
             let leads = format!(", {leader} leads{}", self.lasting(" ", *leader_since));
-            format!("{healthy} of {} healthy{}", count(*total, "server"), if has_leader { &leads } else { "" })
+            format!("{healthy} of {} healthy{}", count(*total, "server"), if has_leader { &leads } else { LAST_KNOWN })
         });
         let known =
             known.unwrap_or_else(|| "nothing is known of the servers, or your token may not see them".to_owned());
@@ -289,8 +292,12 @@ warning   web, 2 of 3 instances: answers
             assert_eq!(narrowed.servers.expect("known").faults.len(), faults, "{service}");
         }
         overview.problems.clear();
+        let old = page(&overview, false, now);
+        assert!(old.starts_with("dc1: 2 of 3 servers healthy when one last led\nNo server leads"), "{old}");
         overview.servers = None;
-        let calm = page(&overview, false, now);
-        assert!(calm.contains("No server leads") && calm.ends_with("Nothing is broken."), "{calm}");
+        for has_leader in [true, false] {
+            let calm = page(&overview, has_leader, now);
+            assert_eq!(calm.ends_with("Nothing is broken."), has_leader, "{calm}");
+        }
     }
 }

@@ -47,7 +47,7 @@ export function show(page) {
         h('h1.unseen', {}, 'Services'),
         !page.isLeaderless && registry(data.Servers),
         faults(data.Servers).map(fault),
-        problems(data, page.may),
+        (!page.isLeaderless || data.Problems.length > 0) && problems(data, page.may),
         h('h2', {}, 'Services'),
         h(
             'div.tools',
