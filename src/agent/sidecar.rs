@@ -100,7 +100,7 @@ pub fn take(
     if sidecar.port <= 0 && sidecar.socket_path.is_empty() {
         sidecar.port = free_port(ports, used, current)?;
     }
-    let mut checks: Vec<CheckType> = definition.check.into_iter().chain(definition.checks).collect();
+    let mut checks = CheckType::all_of(definition.check, definition.checks);
     if checks.is_empty() {
         checks = default_checks(&sidecar, &service.id);
     }

@@ -119,7 +119,7 @@ pub(super) struct Definition {
 impl Definition {
     /// The instance and its checks.
     fn split(self) -> (NodeService, Vec<CheckType>, String) {
-        let checks = self.check.into_iter().chain(self.checks).collect();
+        let checks = CheckType::all_of(self.check, self.checks);
         let mut service = NodeService {
             kind: self.kind,
             id: if self.id.is_empty() { self.name.clone() } else { self.id },

@@ -305,6 +305,14 @@ pub struct CheckType {
     pub output_max_size: i64,
 }
 
+impl CheckType {
+    /// The checks of a service that is registered with a `Check` and with `Checks`. A `Check` that says nothing is none: some clients
+    /// always send one.
+    pub fn all_of(single: Option<CheckType>, others: Vec<CheckType>) -> Vec<CheckType> {
+        single.filter(|check| *check != CheckType::default()).into_iter().chain(others).collect()
+    }
+}
+
 /// A service check that a session depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

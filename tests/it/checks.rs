@@ -309,6 +309,26 @@ fn aliases_follow_a_service() {
 }
 
 #[test]
+fn the_one_check_of_a_service_is_none_when_it_says_nothing() {
+    let agent = agent();
+    for (mut service, status) in [
+        (json!({"Check": {}}), 200),
+        (json!({"Check": {"Args": [], "TTL": null}}), 200),
+        (json!({"Check": {"Name": "alive"}}), 400),
+        (json!({"Checks": [{}]}), 400),
+        (json!({"Port": 80, "Connect": {"SidecarService": {"Check": {}}}}), 200),
+    ] {
+        service["Name"] = json!("web");
+        let answer = agent.put("/v1/agent/service/register", service.to_string());
+        assert_eq!(answer.status, status, "{service}: {}", answer.text());
+    }
+    // those that a sidecar has when it is given none
+    let checks = agent.get("/v1/agent/checks").json();
+    let of: Vec<_> = checks.as_object().expect("checks").values().map(|check| &check["ServiceID"]).collect();
+    assert_eq!(of, ["web-sidecar-proxy"; 2]);
+}
+
+#[test]
 fn bad_definitions_are_refused_with_the_reason() {
     let agent = agent();
     for (definition, status, text) in [
