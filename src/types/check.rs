@@ -309,7 +309,17 @@ impl CheckType {
     /// The checks of a service that is registered with a `Check` and with `Checks`. A `Check` that says nothing is none: some clients
     /// always send one.
     pub fn all_of(single: Option<CheckType>, others: Vec<CheckType>) -> Vec<CheckType> {
-        single.filter(|check| *check != CheckType::default()).into_iter().chain(others).collect()
+        single.filter(|check| !check.says_nothing()).into_iter().chain(others).collect()
+    }
+
+    fn says_nothing(&self) -> bool {
+        let said = CheckType {
+            script_args: self.script_args.clone().filter(|args| !args.is_empty()),
+            // on when it is left out
+            h2ping_use_tls: false,
+            ..self.clone()
+        };
+        said == CheckType::default()
     }
 }
 
