@@ -297,6 +297,7 @@ warning   web, 2 of 3 instances: answers
         overview.servers = None;
         for has_leader in [true, false] {
             let calm = page(&overview, has_leader, now);
+            assert_eq!(calm.contains("No server leads"), !has_leader, "{calm}");
             assert_eq!(calm.ends_with("Nothing is broken."), has_leader, "{calm}");
         }
     }
