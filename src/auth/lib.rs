@@ -4,7 +4,6 @@
 
 pub mod aws;
 pub mod binding;
-mod der;
 pub mod fetch;
 #[doc(hidden)]
 pub mod fuzzing;

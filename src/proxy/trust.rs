@@ -10,10 +10,11 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
-use tribune_tls::{pem, provider, x509::Parsed};
+use tribune_tls::x509::{Parsed, peer_uri};
+use tribune_tls::{pem, provider};
 use tribune_types::spiffe::SpiffeId;
 
 /// The one identity of a certificate.
@@ -21,11 +22,7 @@ use tribune_types::spiffe::SpiffeId;
 /// # Errors
 /// It has none, or several.
 pub fn id_of(certificate: &CertificateDer<'_>) -> Result<SpiffeId, String> {
-    let parsed = Parsed::of(certificate)?;
-    match parsed.uris()[..] {
-        [uri] => SpiffeId::parse(uri),
-        ref uris => Err(format!("a certificate of the mesh has one URI and not {}", uris.len())),
-    }
+    SpiffeId::parse(&peer_uri(certificate).map_err(|error| error.to_string())?)
 }
 
 /// Roots by trust domain.
@@ -48,27 +45,22 @@ enum Side {
     Called,
 }
 
-/// Certificates as they were shown, the one of the other side first.
-struct Chain {
-    digest: [u8; 32],
-    /// When the first of them ends, seconds since 1970.
-    end: u64,
+/// The cache key of a presented chain.
+fn digest_of<'a>(side: Side, chain: impl Iterator<Item = &'a [u8]>) -> [u8; 32] {
+    let mut digest = digest::Context::new(&digest::SHA256);
+    digest.update(&[side as u8]);
+    for certificate in chain {
+        digest.update(&(certificate.len() as u64).to_be_bytes());
+        digest.update(certificate);
+    }
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest.finish().as_ref());
+    bytes
 }
 
-impl Chain {
-    fn of(side: Side, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Chain {
-        let (mut digest, mut end) = (digest::Context::new(&digest::SHA256), u64::MAX);
-        digest.update(&[side as u8]);
-        for certificate in std::iter::once(end_entity).chain(intermediates) {
-            digest.update(&(certificate.len() as u64).to_be_bytes());
-            digest.update(certificate);
-            // one that cannot be read is never known
-            end = end.min(Parsed::of(certificate).map_or(0, |parsed| u64::try_from(parsed.not_after).unwrap_or(0)));
-        }
-        let mut bytes = [0; 32];
-        bytes.copy_from_slice(digest.finish().as_ref());
-        Chain { digest: bytes, end }
-    }
+/// When a certificate expires, in seconds since 1970; 0 if it cannot be parsed, so that it is verified every time.
+fn expiry_of(certificate: &[u8]) -> u64 {
+    Parsed::of(certificate).map_or(0, |parsed| u64::try_from(parsed.not_after).unwrap_or(0))
 }
 
 /// Most certificates that are known at a time.
@@ -77,19 +69,19 @@ const KNOWN: usize = 4096;
 /// Certificates that the roots have vouched for, so that the signatures on them are checked once and not for each connection. Other roots begin
 /// without any. That the other side has the key of its certificate is checked each time.
 #[derive(Debug, Default)]
-struct Known(RwLock<HashSet<[u8; 32]>>);
+struct Known(RwLock<HashMap<[u8; 32], u64>>);
 
 impl Known {
-    fn has(&self, chain: &Chain, now: UnixTime) -> bool {
-        now.as_secs() <= chain.end && self.0.read().contains(&chain.digest)
+    fn has(&self, digest: &[u8; 32], now: UnixTime) -> bool {
+        self.0.read().get(digest).is_some_and(|expiry| now.as_secs() <= *expiry)
     }
 
-    fn keep(&self, chain: &Chain) {
+    fn keep(&self, digest: [u8; 32], expiry: u64) {
         let mut known = self.0.write();
         if known.len() >= KNOWN {
             known.clear();
         }
-        known.insert(chain.digest);
+        known.insert(digest, expiry);
     }
 }
 
@@ -141,10 +133,11 @@ impl Trust {
         now: UnixTime,
         verify: impl FnOnce(&Domain) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let chain = Chain::of(side, end_entity, intermediates);
-        if !self.known.has(&chain, now) {
+        let chain = || std::iter::once(end_entity.as_ref()).chain(intermediates.iter().map(AsRef::as_ref));
+        let digest = digest_of(side, chain());
+        if !self.known.has(&digest, now) {
             verify(self.domain_of(end_entity)?)?;
-            self.known.keep(&chain);
+            self.known.keep(digest, chain().map(expiry_of).min().unwrap_or(0));
         }
         Ok(())
     }

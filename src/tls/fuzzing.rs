@@ -1,8 +1,8 @@
 //! Certificates and requests for them, for `tribune_fuzzing`.
 
-use super::x509::{Csr, Names, Parsed};
+use super::x509::{Csr, Names, Parsed, peer_uri};
 
-fn names(names: Names<'_>) {
+fn names(names: &Names) {
     let count = names.dns().len() + names.uris().len() + names.emails().len() + names.ips().len();
     assert!(count <= 1 << 20, "more names than there are bytes");
 }
@@ -23,6 +23,7 @@ pub fn read(what: &str, data: &[u8]) {
             }
         }
         "certificate" => {
+            let _ = peer_uri(&data.into());
             if let Ok(parsed) = Parsed::of(data) {
                 let _ = (parsed.key_kind(), parsed.serial_text(), parsed.key_id_text());
                 assert!(parsed.dns().len() + parsed.uris().len() <= data.len(), "more names than there are bytes");

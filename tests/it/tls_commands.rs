@@ -123,7 +123,12 @@ fn described(path: &Path) -> Option<String> {
         let own = ["Issuer:", "Subject:", "Not Before", "Not After"].iter().any(|start| line.starts_with(start));
         !random && !own
     };
-    Some(text.lines().filter(keep).map(|line| format!("{}\n", line.trim_end())).collect())
+    let text: String = text.lines().filter(keep).map(|line| format!("{}\n", line.trim_end())).collect();
+    // The order of extensions has no meaning.
+    let (extensions, signature) = text.rsplit_once("\n    Signature Algorithm").expect("a signature");
+    let mut parts: Vec<&str> = extensions.split("\n            X509v3 ").collect();
+    parts[1..].sort_unstable();
+    Some(parts.join("\n") + signature)
 }
 
 #[test]

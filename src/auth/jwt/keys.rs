@@ -1,31 +1,44 @@
 //! Public keys and the signatures that they verify (RFC 7518 3.1).
 
-use super::super::der::{self, KeyKind};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature as sig;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 use serde::Deserialize;
+use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384};
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::public_key::PublicKey;
 
 /// Shortest RSA modulus, bytes.
 const MIN_RSA: usize = 256;
 
+/// An elliptic curve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Curve {
+    P256,
+    P384,
+}
+
 /// The keys that an algorithm works with, and how it verifies.
-type Verification = (KeyKind, &'static dyn sig::VerificationAlgorithm);
+#[derive(Clone, Copy)]
+enum Verification {
+    Rsa(&'static sig::RsaParameters),
+    Ecdsa(Curve, &'static sig::EcdsaVerificationAlgorithm),
+}
 
 /// An algorithm, the keys that it works with, and how it verifies. Configurations may name P-521 (ES512) beside others, but no
 /// key verifies with it: the provider of cryptography does not have it, and libraries that have it bring a second set of
 /// curves and hashes for what hardly any identity provider signs with.
 const ALGORITHMS: [(&str, Option<Verification>); 9] = [
-    ("RS256", Some((KeyKind::Rsa, &sig::RSA_PKCS1_2048_8192_SHA256))),
-    ("RS384", Some((KeyKind::Rsa, &sig::RSA_PKCS1_2048_8192_SHA384))),
-    ("RS512", Some((KeyKind::Rsa, &sig::RSA_PKCS1_2048_8192_SHA512))),
-    ("ES256", Some((KeyKind::P256, &sig::ECDSA_P256_SHA256_FIXED))),
-    ("ES384", Some((KeyKind::P384, &sig::ECDSA_P384_SHA384_FIXED))),
+    ("RS256", Some(Verification::Rsa(&sig::RSA_PKCS1_2048_8192_SHA256))),
+    ("RS384", Some(Verification::Rsa(&sig::RSA_PKCS1_2048_8192_SHA384))),
+    ("RS512", Some(Verification::Rsa(&sig::RSA_PKCS1_2048_8192_SHA512))),
+    ("ES256", Some(Verification::Ecdsa(Curve::P256, &sig::ECDSA_P256_SHA256_FIXED))),
+    ("ES384", Some(Verification::Ecdsa(Curve::P384, &sig::ECDSA_P384_SHA384_FIXED))),
     ("ES512", None),
-    ("PS256", Some((KeyKind::Rsa, &sig::RSA_PSS_2048_8192_SHA256))),
-    ("PS384", Some((KeyKind::Rsa, &sig::RSA_PSS_2048_8192_SHA384))),
-    ("PS512", Some((KeyKind::Rsa, &sig::RSA_PSS_2048_8192_SHA512))),
+    ("PS256", Some(Verification::Rsa(&sig::RSA_PSS_2048_8192_SHA256))),
+    ("PS384", Some(Verification::Rsa(&sig::RSA_PSS_2048_8192_SHA384))),
+    ("PS512", Some(Verification::Rsa(&sig::RSA_PSS_2048_8192_SHA512))),
 ];
 
 /// Whether a configuration may name this algorithm.
@@ -38,13 +51,43 @@ pub(super) fn can_verify(name: &str) -> bool {
     ALGORITHMS.iter().any(|(known, how)| *known == name && how.is_some())
 }
 
+/// The numbers of a public key, big endian.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Material {
+    Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
+    Ecdsa { curve: Curve, point: Vec<u8> },
+}
+
+impl Material {
+    /// `None` for a short key: it would verify nothing, so it is rejected when it is configured.
+    fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Material> {
+        // ring rejects leading zeros.
+        let trimmed = |number: &[u8]| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<u8>>();
+        let (modulus, exponent) = (trimmed(modulus), trimmed(exponent));
+        (modulus.len() >= MIN_RSA).then_some(Material::Rsa { modulus, exponent })
+    }
+
+    /// `None` for an unsupported key.
+    fn of(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
+        match info.parsed().ok().filter(|_| info.subject_public_key.unused_bits == 0)? {
+            PublicKey::RSA(key) => Material::rsa(key.modulus, key.exponent),
+            PublicKey::EC(point) => {
+                let named = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
+                let curves = [(OID_EC_P256, Curve::P256), (OID_NIST_EC_P384, Curve::P384)];
+                let (_, curve) = curves.into_iter().find(|(oid, _)| *oid == named)?;
+                Some(Material::Ecdsa { curve, point: point.data().to_vec() })
+            }
+            _ => None,
+        }
+    }
+}
+
 /// A public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Key {
     /// Its id in a key set, else empty.
     pub(super) id: String,
-    kind: KeyKind,
-    bytes: Vec<u8>,
+    material: Material,
 }
 
 impl Key {
@@ -57,26 +100,28 @@ impl Key {
             || "error parsing public key: the PEM text holds no RSA, P-256 or P-384 public key".to_owned();
         let section = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()).next();
         let (section, bytes) = section.and_then(Result::ok).ok_or_else(unsupported)?;
-        let spki = match section {
-            SectionKind::PublicKey => Some(bytes.as_slice()),
-            SectionKind::Certificate => der::certificate_key(&bytes),
+        let info = match section {
+            SectionKind::PublicKey => SubjectPublicKeyInfo::from_der(&bytes).ok().map(|(_, info)| info),
+            SectionKind::Certificate => {
+                X509Certificate::from_der(&bytes).ok().map(|(_, certificate)| certificate.tbs_certificate.subject_pki)
+            }
             _ => None,
         };
-        let (kind, bytes) = spki.and_then(der::public_key).ok_or_else(unsupported)?;
-        Key { id: String::new(), kind, bytes }.checked().ok_or_else(unsupported)
-    }
-
-    /// A short RSA key verifies nothing, so it is refused where it is configured.
-    fn checked(self) -> Option<Key> {
-        (self.kind != KeyKind::Rsa || self.bytes.len() >= MIN_RSA).then_some(self)
+        Ok(Key { id: String::new(), material: info.as_ref().and_then(Material::of).ok_or_else(unsupported)? })
     }
 
     /// Whether the key made the signature.
     pub(super) fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
         let found = ALGORITHMS.iter().find(|(name, _)| *name == algorithm).and_then(|(_, how)| *how);
-        found.is_some_and(|(kind, how)| {
-            kind == self.kind && sig::UnparsedPublicKey::new(how, &self.bytes).verify(signed, signature).is_ok()
-        })
+        match (found, &self.material) {
+            (Some(Verification::Rsa(parameters)), Material::Rsa { modulus, exponent }) => {
+                sig::RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, signed, signature).is_ok()
+            }
+            (Some(Verification::Ecdsa(required, how)), Material::Ecdsa { curve, point }) => {
+                required == *curve && sig::UnparsedPublicKey::new(how, point).verify(signed, signature).is_ok()
+            }
+            _ => false,
+        }
     }
 }
 
@@ -110,19 +155,19 @@ impl Jwk {
             return None;
         }
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok();
-        let (kind, bytes) = match (self.kty.as_str(), self.crv.as_str()) {
-            ("RSA", _) => (KeyKind::Rsa, der::rsa_public_key(&bytes(&self.n)?, &bytes(&self.e)?)),
+        let material = match (self.kty.as_str(), self.crv.as_str()) {
+            ("RSA", _) => Material::rsa(&bytes(&self.n)?, &bytes(&self.e)?)?,
             ("EC", curve @ ("P-256" | "P-384")) => {
-                let (kind, length) = if curve == "P-256" { (KeyKind::P256, 32) } else { (KeyKind::P384, 48) };
+                let (curve, length) = if curve == "P-256" { (Curve::P256, 32) } else { (Curve::P384, 48) };
                 let (x, y) = (bytes(&self.x)?, bytes(&self.y)?);
                 if x.len() != length || y.len() != length {
                     return None;
                 }
-                (kind, [&[4], x.as_slice(), &y].concat())
+                Material::Ecdsa { curve, point: [&[4], x.as_slice(), &y].concat() }
             }
             _ => return None,
         };
-        Key { id: self.kid.clone(), kind, bytes }.checked()
+        Some(Key { id: self.kid.clone(), material })
     }
 }
 
@@ -134,4 +179,58 @@ pub(super) fn from_set(text: &[u8]) -> Result<Vec<Key>, String> {
     let set: JwkSet = serde_json::from_slice(text).map_err(|error| format!("failed to decode keys: {error}"))?;
     let keys = set.keys.into_iter().take(MOST).filter_map(|key| serde_json::from_value::<Jwk>(key).ok()?.key());
     Ok(keys.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::engine::general_purpose::STANDARD;
+
+    /// A 2048-bit RSA certificate, its modulus and its RS256 signature of `message`, all created by OpenSSL.
+    const RSA_CERTIFICATE: &str = include_str!("testdata/rsa.pem");
+    const RSA_MODULUS: &str = include_str!("testdata/rsa-modulus.b64");
+    const RSA_SIGNATURE: &str = include_str!("testdata/rsa-signature.b64");
+
+    fn decoded(base64: &str) -> Vec<u8> {
+        STANDARD.decode(base64.replace('\n', "")).expect("base64")
+    }
+
+    fn rsa_jwk(modulus: &[u8]) -> Option<Key> {
+        Jwk { kty: "RSA".into(), n: URL_SAFE_NO_PAD.encode(modulus), e: "AQAB".into(), ..Jwk::default() }.key()
+    }
+
+    #[test]
+    fn an_rsa_key_is_the_same_in_a_certificate_and_in_a_jwk() {
+        let (key, modulus) = (Key::from_pem(RSA_CERTIFICATE).expect("a key"), decoded(RSA_MODULUS));
+        assert_eq!(rsa_jwk(&modulus).as_ref(), Some(&key));
+        assert_eq!(rsa_jwk(&[&[0], modulus.as_slice()].concat()).as_ref(), Some(&key));
+        assert_eq!(rsa_jwk(&modulus[..MIN_RSA - 1]), None);
+        let signature = decoded(RSA_SIGNATURE);
+        assert!(key.verifies("RS256", b"message", &signature));
+        assert!(!key.verifies("RS256", b"another message", &signature));
+        for algorithm in ["RS384", "PS256", "ES256", "none"] {
+            assert!(!key.verifies(algorithm, b"message", &signature), "{algorithm}");
+        }
+    }
+
+    #[test]
+    fn ecdsa_keys_are_read_from_certificates_and_public_keys() {
+        for (algorithm, curve) in
+            [(&rcgen::PKCS_ECDSA_P256_SHA256, Curve::P256), (&rcgen::PKCS_ECDSA_P384_SHA384, Curve::P384)]
+        {
+            let pair = rcgen::KeyPair::generate_for(algorithm).expect("a key");
+            let certificate = rcgen::CertificateParams::default().self_signed(&pair).expect("a certificate");
+            for pem in [certificate.pem(), pair.public_key_pem()] {
+                let expected = Material::Ecdsa { curve, point: pair.public_key_raw().to_vec() };
+                assert_eq!(Key::from_pem(&pem).expect("a key").material, expected);
+            }
+            for end in 0..certificate.der().len() {
+                let truncated = STANDARD.encode(&certificate.der()[..end]);
+                let pem = format!("-----BEGIN CERTIFICATE-----\n{truncated}\n-----END CERTIFICATE-----\n");
+                assert!(Key::from_pem(&pem).is_err(), "truncated at {end}");
+            }
+        }
+        let unsupported = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).expect("a key");
+        assert!(Key::from_pem(&unsupported.public_key_pem()).is_err());
+    }
 }

@@ -3,7 +3,6 @@
 use super::keys::Key;
 use super::sources::KeySet;
 use super::*;
-use crate::der;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
@@ -31,7 +30,6 @@ impl Signer {
         let head: Vec<u8> =
             (0..HEAD.len() / 2).map(|at| u8::from_str_radix(&HEAD[at * 2..at * 2 + 2], 16).expect("hex")).collect();
         let spki = [&head, self.0.public_key().as_ref()].concat();
-        assert!(der::public_key(&spki).is_some());
         let text = base64::engine::general_purpose::STANDARD.encode(spki);
         format!("-----BEGIN PUBLIC KEY-----\n{text}\n-----END PUBLIC KEY-----\n")
     }

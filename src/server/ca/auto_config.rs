@@ -85,7 +85,9 @@ fn check_names(request: &AutoConfigRequest) -> Result<()> {
 fn check_csr(request: &AutoConfigRequest) -> Result<()> {
     let csr = Csr::from_pem(&request.csr).map_err(|why| Error::new(format!("Failed to parse CSR: {why}")))?;
     let uris = csr.names().uris();
-    let id = uris.first().ok_or_else(|| Error::new("CSR SAN contains an invalid number of URIs: 0"))?;
+    let [id] = uris[..] else {
+        return Err(Error::new(format!("CSR SAN contains an invalid number of URIs: {}", uris.len())));
+    };
     let Subject::Agent(node) = SpiffeId::parse(id).map_err(Error::new)?.subject else {
         return Err(Error::new("SPIFFE ID is not an Agent ID"));
     };

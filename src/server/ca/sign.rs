@@ -43,7 +43,7 @@ fn is_host_name(name: &str) -> bool {
 }
 
 /// The identity in a request.
-fn identity(names: &Names<'_>) -> Result<SpiffeId> {
+fn identity(names: &Names) -> Result<SpiffeId> {
     let uris = names.uris();
     let [uri] = uris[..] else {
         return Err(Error::new(format!("CSR SAN contains an invalid number of URIs: {}", uris.len())));
@@ -67,7 +67,7 @@ fn permit(who: &Authorizer, subject: &Subject) -> Result<()> {
 impl Wanted {
     fn of(server: &Server, csr: &Csr, domain: &str) -> Result<Wanted> {
         let names = csr.names();
-        let mut id = identity(&names)?;
+        let mut id = identity(names)?;
         let own = &server.config().datacenter;
         if matches!(id.subject, Subject::Agent(_)) {
             // its first certificate tells an agent the trust domain
@@ -111,7 +111,7 @@ impl Endpoint for ConnectCaSign {
             server.ca_settings()?;
             let csr = Csr::from_pem(&args.csr).map_err(Error::new)?;
             // who may not have it learns nothing of the authority
-            permit(&server.resolve(&args.token).await?, &identity(&csr.names())?.subject)?;
+            permit(&server.resolve(&args.token).await?, &identity(csr.names())?.subject)?;
             let authority = active(server)?;
             let wanted = Wanted::of(server, &csr, &trust_domain(&authority.config.cluster_id))?;
             issue(server, &csr, wanted, &authority).await

@@ -1,13 +1,19 @@
-//! Requests for certificates (PKCS 10, RFC 2986): made by who wants one, read and checked by who signs.
+//! Certificate signing requests (PKCS #10, RFC 2986).
 
-use super::der::{self, Reader, tag};
-use super::issue::{Request, extension};
+use super::error::EncodeError;
+use super::issue::Request;
 use super::key::{Key, pem_text};
 use super::names::Names;
-use super::oids;
-use super::parse::extensions_of;
+use super::sequence;
 use crate::provider;
+use rustls::pki_types::SubjectPublicKeyInfoDer;
 use rustls::pki_types::pem::{self, SectionKind};
+use webpki::RawPublicKeyEntity;
+use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::cri_attributes::ParsedCriAttribute;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
+use x509_parser::prelude::FromDer;
 
 /// Longest request that is looked at, bytes of PEM.
 pub const MAX_CSR: usize = 64 << 10;
@@ -17,26 +23,17 @@ pub const MAX_CSR: usize = 64 << 10;
 pub struct Csr {
     /// Public key, DER.
     public: Vec<u8>,
-    names: Option<Vec<u8>>,
+    names: Names,
 }
 
 impl Csr {
     /// A request for these names, PEM.
     ///
     /// # Errors
-    /// A key that cannot sign.
+    /// A name that cannot be encoded, or a key that cannot sign.
     pub fn make(key: &Key, names: &Request) -> Result<String, String> {
-        let extensions = names.names().map(|names| extension(oids::ALTERNATIVE_NAME, false, &names));
-        let extensions = der::sequence(&extensions.into_iter().collect::<Vec<_>>());
-        let wanted = der::sequence(&[der::oid(oids::EXTENSION_REQUEST), der::of(tag::SET, &[extensions])]);
-        let info = der::sequence(&[
-            der::integer(&[0]),
-            names.subject(),
-            key.public().to_vec(),
-            der::of(tag::inside(0), &[wanted]),
-        ]);
-        let (algorithm, signature) = key.sign(&info)?;
-        Ok(pem_text("CERTIFICATE REQUEST", &der::sequence(&[info, algorithm, der::bit_string(&signature)])))
+        let request = names.names().and_then(|params| params.serialize_request(key).map_err(EncodeError::from));
+        Ok(pem_text("CERTIFICATE REQUEST", request.map_err(|error| error.to_string())?.der()))
     }
 
     /// Reads a request and checks its signature.
@@ -59,11 +56,14 @@ impl Csr {
     /// # Errors
     /// As [`Csr::from_pem`].
     pub fn from_der(bytes: &[u8]) -> Result<Csr, String> {
-        let parts = Parts::read(bytes).ok_or("x509: malformed certificate request")?;
-        if !parts.is_signed() {
+        const MALFORMED: &str = "x509: malformed certificate request";
+        let [_, algorithm, _] = sequence::split(bytes).map_err(|_| MALFORMED)?;
+        let (_, request) = X509CertificationRequest::from_der(bytes).map_err(|_| MALFORMED)?;
+        let names = requested_names(&request).ok_or(MALFORMED)?;
+        if !is_signed(&request, &algorithm) {
             return Err("x509: the certificate request is not signed by its key".into());
         }
-        Ok(Csr { public: parts.public.to_vec(), names: parts.names.map(<[u8]>::to_vec) })
+        Ok(Csr { public: request.certification_request_info.subject_pki.raw.to_vec(), names })
     }
 
     /// Public key, DER.
@@ -72,75 +72,47 @@ impl Csr {
     }
 
     /// The names that are wanted.
-    pub fn names(&self) -> Names<'_> {
-        Names(self.names.as_deref())
+    pub fn names(&self) -> &Names {
+        &self.names
     }
 }
 
-/// Parts of a request that nobody has checked yet.
-struct Parts<'a> {
-    /// What is signed.
-    info: &'a [u8],
-    /// Public key with its algorithm.
-    public: &'a [u8],
-    /// Algorithm of the signature, the inside of its sequence.
-    algorithm: &'a [u8],
-    signature: &'a [u8],
-    names: Option<&'a [u8]>,
-}
-
-impl<'a> Parts<'a> {
-    fn read(bytes: &'a [u8]) -> Option<Parts<'a>> {
-        let mut whole = Reader::new(bytes);
-        let mut outer = whole.expect(tag::SEQUENCE)?.inside();
-        let info = outer.expect(tag::SEQUENCE)?;
-        let algorithm = outer.expect(tag::SEQUENCE)?.content;
-        let signature = outer.expect(tag::BIT_STRING)?.content.strip_prefix(&[0])?;
-        let mut inner = info.inside();
-        inner.expect(tag::INTEGER)?;
-        inner.expect(tag::SEQUENCE)?;
-        let public = inner.expect(tag::SEQUENCE)?.whole;
-        let mut names = None;
-        let mut attributes = inner.optional(tag::inside(0)).map_or(Reader::new(&[]), |list| list.inside());
-        while !attributes.is_empty() {
-            let mut attribute = attributes.expect(tag::SEQUENCE)?.inside();
-            let wanted = attribute.expect(tag::OID)?.whole == der::oid(oids::EXTENSION_REQUEST);
-            let values = attribute.expect(tag::SET)?.content;
-            if wanted {
-                let found = extensions_of(values)?;
-                let oid = der::oid(oids::ALTERNATIVE_NAME);
-                names = found.into_iter().find(|(name, _)| *name == oid).map(|(_, content)| content).or(names);
-            }
-        }
-        (whole.is_empty() && outer.is_empty()).then_some(Parts {
-            info: info.whole,
-            public,
-            algorithm,
-            signature,
-            names,
+/// The requested alternative names; `None` if the extension is malformed or occurs more than once.
+fn requested_names(request: &X509CertificationRequest<'_>) -> Option<Names> {
+    let mut found = request
+        .certification_request_info
+        .iter_attributes()
+        .flat_map(|attribute| match attribute.parsed_attribute() {
+            ParsedCriAttribute::ExtensionRequest(requested) => requested.extensions.as_slice(),
+            _ => &[],
         })
+        .filter(|extension| extension.oid == OID_X509_EXT_SUBJECT_ALT_NAME)
+        .map(|extension| extension.parsed_extension());
+    match (found.next(), found.next()) {
+        (None, _) => Some(Names::default()),
+        (Some(ParsedExtension::SubjectAlternativeName(names)), None) => Names::of(&names.general_names),
+        _ => None,
     }
+}
 
-    /// Whether the holder of the key made the request.
-    fn is_signed(&self) -> bool {
-        let key = || {
-            let mut key = Reader::new(self.public).expect(tag::SEQUENCE)?.inside();
-            Some((key.expect(tag::SEQUENCE)?.content, key.expect(tag::BIT_STRING)?.content.strip_prefix(&[0])?))
-        };
-        let Some((key_algorithm, key)) = key() else { return false };
-        let algorithms = provider().signature_verification_algorithms;
-        let fitting = algorithms.all.iter().filter(|algorithm| {
-            algorithm.public_key_alg_id().as_ref() == key_algorithm
-                && algorithm.signature_alg_id().as_ref() == self.algorithm
-        });
-        fitting.into_iter().any(|algorithm| algorithm.verify_signature(key, self.info, self.signature).is_ok())
-    }
+/// Whether the request is signed by its own key, with an algorithm that rustls accepts. `algorithm` is the request's
+/// `signatureAlgorithm`, DER. The verifier of x509-parser is not used because it accepts SHA-1 and 1024-bit RSA keys.
+fn is_signed(request: &X509CertificationRequest<'_>, algorithm: &[u8]) -> bool {
+    let (info, signature) = (&request.certification_request_info, &request.signature_value);
+    let public = SubjectPublicKeyInfoDer::from(info.subject_pki.raw);
+    let Ok(key) = RawPublicKeyEntity::try_from(&public) else { return false };
+    signature.unused_bits == 0
+        && provider().signature_verification_algorithms.all.iter().any(|candidate| {
+            sequence::join(&[&candidate.signature_alg_id()]) == algorithm
+                && key.verify_signature(*candidate, info.raw, &signature.data).is_ok()
+        })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::x509::Usage;
+    use crate::x509::tests::{ambiguous_names, uri_names, with_alternative_names};
     use std::net::IpAddr;
 
     fn wanted() -> Request {
@@ -165,13 +137,24 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_another_library_are_read() {
-        let key = rcgen::KeyPair::generate().expect("a key");
-        let mut params = rcgen::CertificateParams::new(vec!["a.example".to_owned()]).expect("names");
-        params.subject_alt_names.push(rcgen::SanType::URI("spiffe://a/b".try_into().expect("ASCII")));
-        let text = params.serialize_request(&key).and_then(|made| made.pem()).expect("a request");
-        let csr = Csr::from_pem(&text).expect("readable");
-        assert_eq!((csr.names().dns(), csr.names().uris()), (vec!["a.example"], vec!["spiffe://a/b"]));
+    fn openssl_requests_are_accepted_unless_signed_with_sha1() {
+        let csr = Csr::from_pem(include_str!("testdata/rsa-sha256.csr")).expect("a valid request");
+        assert_eq!(csr.names().uris(), ["spiffe://a/b"]);
+        let error = Csr::from_pem(include_str!("testdata/rsa-sha1.csr")).expect_err("SHA-1");
+        assert_eq!(error, "x509: the certificate request is not signed by its key");
+    }
+
+    #[test]
+    fn requests_with_ambiguous_names_are_rejected() {
+        let (key, _) = Key::generate().expect("a key");
+        let parse = |extensions: &[Vec<u8>]| {
+            let request = with_alternative_names(extensions).serialize_request(&key).expect("a request");
+            Csr::from_der(request.der()).map(drop)
+        };
+        assert_eq!(parse(&[uri_names(&[b"spiffe://a/web"])]), Ok(()));
+        for extensions in ambiguous_names() {
+            assert_eq!(parse(&extensions), Err("x509: malformed certificate request".to_owned()), "{extensions:?}");
+        }
     }
 
     #[test]

@@ -1,11 +1,18 @@
 //! What goes into a certificate, and who signs it.
 
-use super::der::{self, tag};
+use super::error::EncodeError;
 use super::key::{Key, key_id};
-use super::oids;
 use super::parse::Parsed;
+use super::sequence;
 use rand::Rng;
+use rcgen::string::{Ia5String, PrintableString};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, GeneralSubtree,
+    IsCa, KeyIdMethod, KeyUsagePurpose, NameConstraints, PublicKeyData, SanType, SignatureAlgorithm, SigningKey,
+    SubjectPublicKeyInfo,
+};
 use std::net::IpAddr;
+use time::OffsetDateTime;
 
 /// What a certificate may be used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,30 +30,32 @@ pub enum Usage {
     Mesh,
 }
 
-/// Bits of the key usage (RFC 5280 4.2.1.3).
-mod bit {
-    pub const DIGITAL_SIGNATURE: u8 = 0;
-    pub const KEY_ENCIPHERMENT: u8 = 2;
-    pub const DATA_ENCIPHERMENT: u8 = 3;
-    pub const KEY_AGREEMENT: u8 = 4;
-    pub const CERT_SIGN: u8 = 5;
-    pub const CRL_SIGN: u8 = 6;
-}
-
 impl Usage {
-    fn key_usage(self) -> &'static [u8] {
+    fn key_usages(self) -> Vec<KeyUsagePurpose> {
+        use KeyUsagePurpose::{
+            CrlSign, DataEncipherment, DigitalSignature, KeyAgreement, KeyCertSign, KeyEncipherment,
+        };
         match self {
-            Usage::Authority(_) => &[bit::DIGITAL_SIGNATURE, bit::CERT_SIGN, bit::CRL_SIGN],
-            Usage::Mesh => &[bit::DIGITAL_SIGNATURE, bit::KEY_ENCIPHERMENT, bit::DATA_ENCIPHERMENT, bit::KEY_AGREEMENT],
-            _ => &[bit::DIGITAL_SIGNATURE, bit::KEY_ENCIPHERMENT],
+            Usage::Authority(_) => vec![DigitalSignature, KeyCertSign, CrlSign],
+            Usage::Mesh => vec![DigitalSignature, KeyEncipherment, DataEncipherment, KeyAgreement],
+            Usage::Server | Usage::Client | Usage::Unspecified => vec![DigitalSignature, KeyEncipherment],
         }
     }
 
-    fn extended(self) -> &'static [&'static [u32]] {
+    fn extended_key_usages(self) -> Vec<ExtendedKeyUsagePurpose> {
+        use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         match self {
-            Usage::Server => &[oids::SERVER_AUTH, oids::CLIENT_AUTH],
-            Usage::Client | Usage::Mesh => &[oids::CLIENT_AUTH, oids::SERVER_AUTH],
-            Usage::Authority(_) | Usage::Unspecified => &[],
+            Usage::Server => vec![ServerAuth, ClientAuth],
+            Usage::Client | Usage::Mesh => vec![ClientAuth, ServerAuth],
+            Usage::Authority(_) | Usage::Unspecified => Vec::new(),
+        }
+    }
+
+    fn basic_constraints(self) -> IsCa {
+        match self {
+            Usage::Authority(None) => IsCa::Ca(BasicConstraints::Unconstrained),
+            Usage::Authority(Some(path_length)) => IsCa::Ca(BasicConstraints::Constrained(path_length)),
+            _ => IsCa::ExplicitNoCa,
         }
     }
 }
@@ -54,7 +63,7 @@ impl Usage {
 /// A certificate that is wanted.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The subject as it stands in another certificate, DER; the two names below are not looked at then.
+    /// The subject of another certificate, DER. In a certificate it replaces the two names below; a CSR ignores it.
     pub raw_subject: Option<Vec<u8>>,
     /// Organization of the subject; empty for none.
     pub organization: String,
@@ -98,80 +107,122 @@ impl Request {
         }
     }
 
-    pub(super) fn subject(&self) -> Vec<u8> {
-        if let Some(subject) = &self.raw_subject {
-            return subject.clone();
-        }
-        let attribute =
-            |oid: &[u32], text: &str| der::of(tag::SET, &[der::sequence(&[der::oid(oid), der::text(text)])]);
-        let attributes = [(oids::ORGANIZATION, &self.organization), (oids::COMMON_NAME, &self.common_name)];
-        let set = attributes.iter().filter(|(_, text)| !text.is_empty());
-        der::sequence(&set.map(|(oid, text)| attribute(oid, text)).collect::<Vec<_>>())
-    }
-
-    /// The names as the extension carries them; none if there are none.
-    pub(super) fn names(&self) -> Option<Vec<u8>> {
-        let dns = self.dns.iter().map(|name| der::value(tag::context(2), name.as_bytes()));
-        let ips = self.ips.iter().map(|ip| match ip {
-            IpAddr::V4(ip) => der::value(tag::context(7), &ip.octets()),
-            IpAddr::V6(ip) => der::value(tag::context(7), &ip.octets()),
-        });
-        let uris = self.uris.iter().map(|uri| der::value(tag::context(6), uri.as_bytes()));
-        let names: Vec<Vec<u8>> = dns.chain(ips).chain(uris).collect();
-        (!names.is_empty()).then(|| der::sequence(&names))
-    }
-
-    /// The extensions in the order of the reference.
-    fn extensions(&self, key_id: &[u8], issuer_id: &[u8]) -> Vec<u8> {
-        let mut all = vec![extension(oids::KEY_USAGE, true, &der::bits(self.usage.key_usage()))];
-        if !self.usage.extended().is_empty() {
-            let purposes: Vec<Vec<u8>> = self.usage.extended().iter().map(|purpose| der::oid(purpose)).collect();
-            all.push(extension(oids::EXTENDED_KEY_USAGE, false, &der::sequence(&purposes)));
-        }
-        let constraints = match self.usage {
-            Usage::Authority(below) => {
-                let mut parts = vec![der::value(tag::BOOLEAN, &[0xff])];
-                parts.extend(below.map(|below| der::integer(&[below])));
-                parts
+    /// The subject and its alternative names: the part that a CSR contains too.
+    pub(super) fn names(&self) -> Result<CertificateParams, EncodeError> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        for (kind, value) in [(DnType::OrganizationName, &self.organization), (DnType::CommonName, &self.common_name)] {
+            if !value.is_empty() {
+                params.distinguished_name.push(kind, directory_string(value));
             }
-            _ => Vec::new(),
-        };
-        all.push(extension(oids::BASIC_CONSTRAINTS, true, &der::sequence(&constraints)));
-        all.push(extension(oids::SUBJECT_KEY_ID, false, &der::value(tag::OCTET_STRING, key_id)));
-        if !issuer_id.is_empty() {
-            let id = der::sequence(&[der::value(tag::context(0), issuer_id)]);
-            all.push(extension(oids::AUTHORITY_KEY_ID, false, &id));
         }
-        if let Some(names) = self.names() {
-            let nameless = self.subject() == der::sequence(&[]);
-            all.push(extension(oids::ALTERNATIVE_NAME, nameless, &names));
+        for name in &self.dns {
+            params.subject_alt_names.push(SanType::DnsName(ia5_string(name)?));
         }
-        if !self.permitted.is_empty() {
-            let domain = |name: &String| der::sequence(&[der::value(tag::context(2), name.as_bytes())]);
-            let domains: Vec<Vec<u8>> = self.permitted.iter().map(domain).collect();
-            let permitted = der::sequence(&[der::of(tag::inside(0), &domains)]);
-            all.push(extension(oids::NAME_CONSTRAINTS, true, &permitted));
+        params.subject_alt_names.extend(self.ips.iter().copied().map(SanType::IpAddress));
+        for uri in &self.uris {
+            params.subject_alt_names.push(SanType::URI(ia5_string(uri)?));
         }
-        der::sequence(&all)
+        Ok(params)
+    }
+
+    fn params(&self, public: &[u8]) -> Result<CertificateParams, EncodeError> {
+        let mut params = self.names()?;
+        if let Some(subject) = &self.raw_subject {
+            // A placeholder: rcgen marks the alternative names critical if the subject is empty.
+            params.distinguished_name = DistinguishedName::new();
+            if *subject != sequence::join(&[]) {
+                params.distinguished_name.push(DnType::CommonName, "");
+            }
+        }
+        params.serial_number = Some(self.serial.clone().into());
+        params.not_before = date_time(self.not_before)?;
+        params.not_after = date_time(self.not_after)?;
+        params.is_ca = self.usage.basic_constraints();
+        params.key_usages = self.usage.key_usages();
+        params.extended_key_usages = self.usage.extended_key_usages();
+        params.key_identifier_method = KeyIdMethod::PreSpecified(key_id(public));
+        // rcgen panics on a constraint that is not ASCII.
+        let subtree = |domain: &String| ia5_string(domain).map(|_| GeneralSubtree::DnsName(domain.clone()));
+        let permitted_subtrees = self.permitted.iter().map(subtree).collect::<Result<_, _>>()?;
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        Ok(params)
     }
 
     /// Makes a self-signed certificate; DER.
     ///
     /// # Errors
-    /// A key that cannot sign.
+    /// A name or a date that cannot be encoded, or a key that cannot sign.
     pub fn self_signed(&self, key: &Key) -> Result<Vec<u8>, String> {
-        let issuer = Issuer { name: self.subject(), key_id: key.id(), key: key.clone() };
-        issuer.issue(self, key.public())
+        self.sign(key.public(), None, &key.id(), key).map_err(|error| error.to_string())
+    }
+
+    /// Encodes and signs the certificate. Without `issuer_name` the issuer is the subject.
+    ///
+    /// Verifiers match an issuer to a subject byte for byte, and rcgen's `DistinguishedName` cannot represent every name:
+    /// it keeps one value per attribute type (`DC=example, DC=com` loses one) and has no multi-valued RDNs. Names that come
+    /// from another certificate are therefore copied into rcgen's output before it is signed.
+    fn sign(
+        &self,
+        public: &[u8],
+        issuer_name: Option<&[u8]>,
+        issuer_key_id: &[u8],
+        key: &Key,
+    ) -> Result<Vec<u8>, EncodeError> {
+        let mut params = self.params(public)?;
+        params.use_authority_key_identifier_extension = !issuer_key_id.is_empty();
+        let mut issuer = CertificateParams::default();
+        issuer.key_identifier_method = KeyIdMethod::PreSpecified(issuer_key_id.to_vec());
+        let issuer = rcgen::Issuer::new(issuer, Unsigned(key));
+        let draft = params.signed_by(&SubjectPublicKeyInfo::from_der(public)?, &issuer)?;
+
+        let [body, _, _] = sequence::split(draft.der())?;
+        let [version, serial, algorithm, _, validity, subject, public, extensions] = sequence::split(&body)?;
+        let subject = self.raw_subject.as_deref().unwrap_or(&subject);
+        let issuer = issuer_name.unwrap_or(subject);
+        let body = sequence::join(&[&version, &serial, &algorithm, issuer, &validity, subject, &public, &extensions]);
+        let signature = key.sign(&body)?;
+        let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
+        Ok(sequence::join(&[&body, &algorithm, &signature]))
     }
 }
 
-pub(super) fn extension(oid: &[u32], critical: bool, content: &[u8]) -> Vec<u8> {
-    let mut parts = vec![der::oid(oid)];
-    if critical {
-        parts.push(der::value(tag::BOOLEAN, &[0xff]));
+/// Gives rcgen the algorithm of a key and leaves the signature empty.
+struct Unsigned<'a>(&'a Key);
+
+impl PublicKeyData for Unsigned<'_> {
+    fn der_bytes(&self) -> &[u8] {
+        self.0.der_bytes()
     }
-    parts.push(der::value(tag::OCTET_STRING, content));
-    der::sequence(&parts)
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        self.0.algorithm()
+    }
+}
+
+impl SigningKey for Unsigned<'_> {
+    fn sign(&self, _: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        Ok(Vec::new())
+    }
+}
+
+/// A `PrintableString` if possible, as in Consul, otherwise a `UTF8String`.
+fn directory_string(value: &str) -> DnValue {
+    match PrintableString::try_from(value) {
+        // rcgen accepts a question mark, but its encoder panics on it.
+        Ok(printable) if !value.contains('?') => DnValue::PrintableString(printable),
+        _ => DnValue::Utf8String(value.to_owned()),
+    }
+}
+
+fn ia5_string(name: &str) -> Result<Ia5String, EncodeError> {
+    Ia5String::try_from(name).map_err(|_| EncodeError::NotAscii(name.to_owned()))
+}
+
+/// rcgen panics on a year that does not fit in four digits.
+fn date_time(seconds: i64) -> Result<OffsetDateTime, EncodeError> {
+    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
+    time.filter(|time| (0..=9999).contains(&time.year())).ok_or(EncodeError::Validity)
 }
 
 /// An authority that signs.
@@ -198,21 +249,8 @@ impl Issuer {
     /// Signs a certificate for a public key; DER.
     ///
     /// # Errors
-    /// A key that cannot sign.
+    /// An unsupported public key, a name or a date that cannot be encoded, or a key that cannot sign.
     pub fn issue(&self, request: &Request, public: &[u8]) -> Result<Vec<u8>, String> {
-        // the algorithm stands inside of what is signed, so it has to be known before
-        let (algorithm, _) = self.key.sign(&[])?;
-        let body = der::sequence(&[
-            der::value(tag::inside(0), &der::integer(&[2])),
-            der::integer(&request.serial),
-            algorithm.clone(),
-            self.name.clone(),
-            der::sequence(&[der::time(request.not_before), der::time(request.not_after)]),
-            request.subject(),
-            public.to_vec(),
-            der::value(tag::inside(3), &request.extensions(&key_id(public), &self.key_id)),
-        ]);
-        let (_, signature) = self.key.sign(&body)?;
-        Ok(der::sequence(&[body, algorithm, der::bit_string(&signature)]))
+        request.sign(public, Some(&self.name), &self.key_id, &self.key).map_err(|error| error.to_string())
     }
 }

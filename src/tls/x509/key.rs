@@ -1,28 +1,34 @@
-//! Keys: ECDSA P-256 ones are made, any that the provider knows can sign.
+//! Private keys. New keys are ECDSA P-256; any key that rustls can load can sign.
 
-use super::der::{self, Reader, tag};
-use super::oids;
+use super::sequence;
 use crate::provider;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+use rcgen::{PublicKeyData, SignatureAlgorithm, SubjectPublicKeyInfo};
 use rustls::SignatureScheme;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
-use rustls::sign::SigningKey;
+use rustls::sign::Signer;
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// Length of a private P-256 key.
-const SCALAR: usize = 32;
+/// The signature scheme of each key type, as rustls and rcgen name it.
+static SCHEMES: [(SignatureScheme, &SignatureAlgorithm); 4] = [
+    (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
+    (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
+    (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
+    (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
+];
 
-/// A private key that signs.
+/// A private key. It is loaded by rustls, because `rcgen::KeyPair` with ring accepts PKCS #8 only.
 #[derive(Clone, Debug)]
 pub struct Key {
-    signer: Arc<dyn SigningKey>,
-    /// The public key as certificates carry it.
+    signer: Arc<dyn Signer>,
+    algorithm: &'static SignatureAlgorithm,
+    /// The `SubjectPublicKeyInfo`, DER.
     public: Vec<u8>,
+    /// The `subjectPublicKey` in it.
+    public_bits: Vec<u8>,
 }
 
 /// A PEM block.
@@ -37,7 +43,7 @@ pub fn pem_text(label: &str, der: &[u8]) -> String {
     text
 }
 
-/// The identifier by which the reference names a certificate: SHA-1 in hexadecimal with colons.
+/// The ID that Consul gives a certificate: SHA-1 in hexadecimal with colons.
 pub fn sha1_id(der: &[u8]) -> String {
     colons(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
 }
@@ -53,11 +59,10 @@ impl Key {
     /// # Errors
     /// The system has no random bytes.
     pub fn generate() -> Result<(Key, String), String> {
-        let failed = || "cannot make a key: no random bytes".to_owned();
-        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new())
-            .map_err(|_| failed())?;
-        let sec1 = sec1_of(document.as_ref()).ok_or_else(failed)?;
-        let key = Key::from_der(&PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(document.as_ref())))?;
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .map_err(|error| format!("cannot generate a key: {error}"))?;
+        let sec1 = sec1_of(pair.serialized_der()).map_err(|error| format!("cannot encode the key: {error}"))?;
+        let key = Key::from_der(&PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialized_der())))?;
         Ok((key, pem_text("EC PRIVATE KEY", &sec1)))
     }
 
@@ -79,10 +84,16 @@ impl Key {
     }
 
     fn from_der(key: &PrivateKeyDer<'_>) -> Result<Key, String> {
-        let signer = provider().key_provider.load_private_key(key.clone_key());
-        let signer = signer.map_err(|error| format!("unsupported signing key: {error}"))?;
-        let public = signer.public_key().ok_or("unsupported signing key")?.as_ref().to_vec();
-        Ok(Key { signer, public })
+        const UNSUPPORTED: &str = "unsupported signing key";
+        let key = provider().key_provider.load_private_key(key.clone_key());
+        let key = key.map_err(|error| format!("{UNSUPPORTED}: {error}"))?;
+        let (signer, algorithm) = SCHEMES
+            .iter()
+            .find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[*scheme])?, *algorithm)))
+            .ok_or(UNSUPPORTED)?;
+        let public = key.public_key().ok_or(UNSUPPORTED)?.to_vec();
+        let info = SubjectPublicKeyInfo::from_der(&public).map_err(|error| format!("{UNSUPPORTED}: {error}"))?;
+        Ok(Key { signer: signer.into(), algorithm, public, public_bits: info.der_bytes().to_vec() })
     }
 
     /// The public key as certificates carry it (`SubjectPublicKeyInfo`).
@@ -94,55 +105,37 @@ impl Key {
     pub fn id(&self) -> Vec<u8> {
         key_id(&self.public)
     }
+}
 
-    /// Signs; the algorithm as certificates name it, and the signature.
-    ///
-    /// # Errors
-    /// A key for which there is no algorithm.
-    pub fn sign(&self, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>), String> {
-        let (scheme, oid) = SCHEMES
-            .iter()
-            .find(|(scheme, _)| self.signer.choose_scheme(&[*scheme]).is_some())
-            .ok_or("the key signs with no algorithm that certificates use")?;
-        let signer = self.signer.choose_scheme(&[*scheme]).ok_or("found above")?;
-        let signature = signer.sign(message).map_err(|error| error.to_string())?;
-        let mut parts = vec![der::oid(oid)];
-        if *scheme == SignatureScheme::RSA_PKCS1_SHA256 {
-            parts.push(der::value(tag::NULL, &[]));
-        }
-        Ok((der::sequence(&parts), signature))
+impl PublicKeyData for Key {
+    fn der_bytes(&self) -> &[u8] {
+        &self.public_bits
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        self.algorithm
     }
 }
 
-/// Schemes in the order of preference, with the identifiers of their algorithms.
-const SCHEMES: [(SignatureScheme, &[u32]); 4] = [
-    (SignatureScheme::ECDSA_NISTP256_SHA256, oids::ECDSA_SHA256),
-    (SignatureScheme::ECDSA_NISTP384_SHA384, oids::ECDSA_SHA384),
-    (SignatureScheme::ED25519, oids::ED25519),
-    (SignatureScheme::RSA_PKCS1_SHA256, oids::RSA_SHA256),
-];
+impl rcgen::SigningKey for Key {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        self.signer.sign(message).map_err(|_| rcgen::Error::RingUnspecified)
+    }
+}
 
 /// SHA-256 of a public key.
 pub(super) fn key_id(public: &[u8]) -> Vec<u8> {
     ring::digest::digest(&ring::digest::SHA256, public).as_ref().to_vec()
 }
 
-/// The key of a PKCS 8 document (RFC 5958) as SEC 1 (RFC 5915) with the name of its curve.
-fn sec1_of(pkcs8: &[u8]) -> Option<Vec<u8>> {
-    let mut document = Reader::new(pkcs8).expect(tag::SEQUENCE)?.inside();
-    document.expect(tag::INTEGER)?;
-    document.expect(tag::SEQUENCE)?;
-    let inner = document.expect(tag::OCTET_STRING)?.content;
-    let mut key = Reader::new(inner).expect(tag::SEQUENCE)?.inside();
-    key.expect(tag::INTEGER)?;
-    let scalar = key.expect(tag::OCTET_STRING)?.content;
-    let public = key.optional(tag::inside(1))?.content;
-    (scalar.len() == SCALAR).then(|| {
-        der::sequence(&[
-            der::integer(&[1]),
-            der::value(tag::OCTET_STRING, scalar),
-            der::value(tag::inside(0), &der::oid(oids::P256)),
-            der::value(tag::inside(1), public),
-        ])
-    })
+/// Converts a generated PKCS #8 key (RFC 5958) to SEC 1 (RFC 5915), the format in which Consul stores keys.
+fn sec1_of(pkcs8: &[u8]) -> yasna::ASN1Result<Vec<u8>> {
+    let [_version, algorithm, private_key] = sequence::split(pkcs8)?;
+    let [_key_type, curve] = sequence::split(&algorithm)?;
+    // PKCS #8 wraps a SEC 1 key that lacks only the curve.
+    let [version, scalar, public] = sequence::split(&yasna::parse_der(&private_key, |reader| reader.read_bytes())?)?;
+    let curve = yasna::construct_der(|writer| {
+        writer.write_tagged(yasna::Tag::context(0), |writer| writer.write_der(&curve));
+    });
+    Ok(sequence::join(&[&version, &scalar, &curve, &public]))
 }

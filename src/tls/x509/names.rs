@@ -1,58 +1,59 @@
-//! Alternative names as the extension carries them (RFC 5280 4.2.1.6).
+//! Subject alternative names (RFC 5280 4.2.1.6).
 
-use super::der::{Reader, tag};
 use std::net::IpAddr;
+use x509_parser::extensions::GeneralName;
 
-/// Tags of names.
-mod kind {
-    pub const EMAIL: u8 = 1;
-    pub const DNS: u8 = 2;
-    pub const URI: u8 = 6;
-    pub const IP: u8 = 7;
+/// The subject alternative names of a certificate or a CSR.
+#[derive(Clone, Debug, Default)]
+pub struct Names {
+    dns: Vec<String>,
+    uris: Vec<String>,
+    emails: Vec<String>,
+    ips: Vec<IpAddr>,
 }
 
-/// The content of the extension, if there is one.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Names<'a>(pub(super) Option<&'a [u8]>);
+fn address(octets: &[u8]) -> Option<IpAddr> {
+    <[u8; 4]>::try_from(octets).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+}
 
-impl<'a> Names<'a> {
-    fn of(self, kind: u8) -> Vec<&'a [u8]> {
-        let names = self.0.and_then(|names| Reader::new(names).expect(tag::SEQUENCE));
-        let mut found = Vec::new();
-        let Some(mut names) = names.map(|names| names.inside()) else { return found };
-        while let Some(name) = names.any() {
-            if name.tag == tag::context(kind) {
-                found.push(name.content);
+fn borrowed(names: &[String]) -> Vec<&str> {
+    names.iter().map(String::as_str).collect()
+}
+
+impl Names {
+    /// `None` if a name is malformed: skipping it would hide it from the checks on the number and kind of names.
+    pub(super) fn of(general: &[GeneralName<'_>]) -> Option<Names> {
+        let mut names = Names::default();
+        for name in general {
+            match *name {
+                GeneralName::DNSName(name) => names.dns.push(name.to_owned()),
+                GeneralName::URI(uri) => names.uris.push(uri.to_owned()),
+                GeneralName::RFC822Name(email) => names.emails.push(email.to_owned()),
+                GeneralName::IPAddress(octets) => names.ips.push(address(octets)?),
+                GeneralName::Invalid(..) => return None,
+                _ => {}
             }
         }
-        found
-    }
-
-    fn texts(self, kind: u8) -> Vec<&'a str> {
-        self.of(kind).into_iter().filter_map(|name| std::str::from_utf8(name).ok()).collect()
+        Some(names)
     }
 
     /// DNS names.
-    pub fn dns(self) -> Vec<&'a str> {
-        self.texts(kind::DNS)
+    pub fn dns(&self) -> Vec<&str> {
+        borrowed(&self.dns)
     }
 
     /// URIs.
-    pub fn uris(self) -> Vec<&'a str> {
-        self.texts(kind::URI)
+    pub fn uris(&self) -> Vec<&str> {
+        borrowed(&self.uris)
     }
 
-    /// Addresses of mail.
-    pub fn emails(self) -> Vec<&'a str> {
-        self.texts(kind::EMAIL)
+    /// Email addresses.
+    pub fn emails(&self) -> Vec<&str> {
+        borrowed(&self.emails)
     }
 
-    /// Addresses.
-    pub fn ips(self) -> Vec<IpAddr> {
-        let address = |name: &[u8]| match name.len() {
-            4 => <[u8; 4]>::try_from(name).ok().map(IpAddr::from),
-            _ => <[u8; 16]>::try_from(name).ok().map(IpAddr::from),
-        };
-        self.of(kind::IP).into_iter().filter_map(address).collect()
+    /// IP addresses.
+    pub fn ips(&self) -> Vec<IpAddr> {
+        self.ips.clone()
     }
 }

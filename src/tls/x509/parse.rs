@@ -1,11 +1,46 @@
-//! What is read out of a certificate.
+//! Reading certificates.
 
-use super::der::{self, Reader, tag};
 use super::names::Names;
-use super::oids;
+use rustls::pki_types::CertificateDer;
+use webpki::EndEntityCert;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384};
+use x509_parser::prelude::FromDer;
+use x509_parser::public_key::PublicKey;
+use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// Parts of a certificate.
-#[derive(Clone, Copy, Debug)]
+/// Why a certificate does not identify a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerUriError {
+    /// The certificate, or one of its alternative names, does not decode.
+    #[error("x509: malformed certificate")]
+    Malformed,
+    /// It has this number of URI SANs, which is not one.
+    #[error("a mesh certificate must have exactly one URI SAN, not {0}")]
+    Count(usize),
+}
+
+/// The only URI SAN of a peer's certificate, which is its SPIFFE ID. It is read by webpki, the parser that verifies the
+/// chain; this function verifies nothing itself.
+///
+/// # Errors
+/// The certificate is malformed, or does not have exactly one URI SAN.
+pub fn peer_uri(certificate: &CertificateDer<'_>) -> Result<String, PeerUriError> {
+    let end_entity = EndEntityCert::try_from(certificate).map_err(|_| PeerUriError::Malformed)?;
+    let uris: Vec<&str> = end_entity.valid_uri_names().collect();
+    // webpki skips a URI that is not UTF-8 and stops at a malformed name. Either could hide a second URI.
+    if Parsed::read(certificate).is_none_or(|parsed| parsed.uris() != uris) {
+        return Err(PeerUriError::Malformed);
+    }
+    match uris[..] {
+        [uri] => Ok(uri.to_owned()),
+        _ => Err(PeerUriError::Count(uris.len())),
+    }
+}
+
+/// Parts of a certificate. Use [`peer_uri`] to identify a peer.
+#[derive(Clone, Debug)]
 pub struct Parsed<'a> {
     /// Serial number, big endian.
     pub serial: &'a [u8],
@@ -24,7 +59,7 @@ pub struct Parsed<'a> {
     /// Identifier of the key that signed.
     pub issuer_key_id: Option<&'a [u8]>,
     /// Alternative names.
-    names: Names<'a>,
+    names: Names,
 }
 
 impl<'a> Parsed<'a> {
@@ -37,52 +72,42 @@ impl<'a> Parsed<'a> {
     }
 
     fn read(certificate: &'a [u8]) -> Option<Parsed<'a>> {
-        let mut outer = Reader::new(certificate).expect(tag::SEQUENCE)?.inside();
-        let mut body = outer.expect(tag::SEQUENCE)?.inside();
-        body.optional(tag::inside(0));
-        let serial = body.expect(tag::INTEGER)?.content;
-        body.expect(tag::SEQUENCE)?;
-        let issuer = body.expect(tag::SEQUENCE)?.whole;
-        let mut validity = body.expect(tag::SEQUENCE)?.inside();
-        let (not_before, not_after) = (validity.any()?.seconds()?, validity.any()?.seconds()?);
-        let subject = body.expect(tag::SEQUENCE)?.whole;
-        let public = body.expect(tag::SEQUENCE)?.whole;
-        let serial = serial.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(serial);
+        let ([], certificate) = X509Certificate::from_der(certificate).ok()? else { return None };
+        let body = &certificate.tbs_certificate;
+        let serial = body.raw_serial();
         let mut parsed = Parsed {
-            serial,
-            issuer,
-            not_before,
-            not_after,
-            subject,
-            public,
+            serial: serial.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(serial),
+            issuer: body.issuer.as_raw(),
+            not_before: body.validity.not_before.timestamp(),
+            not_after: body.validity.not_after.timestamp(),
+            subject: body.subject.as_raw(),
+            public: body.subject_pki.raw,
             key_id: None,
             issuer_key_id: None,
-            names: Names::default(),
+            names: match body.subject_alternative_name().ok()? {
+                Some(names) => Names::of(&names.value.general_names)?,
+                None => Names::default(),
+            },
         };
-        body.optional(tag::context(1));
-        body.optional(tag::context(2));
-        if let Some(extensions) = body.optional(tag::inside(3)) {
-            for (oid, content) in extensions_of(extensions.content)? {
-                if oid == der::oid(oids::SUBJECT_KEY_ID) {
-                    parsed.key_id = Some(Reader::new(content).expect(tag::OCTET_STRING)?.content);
-                } else if oid == der::oid(oids::AUTHORITY_KEY_ID) {
-                    let id = Reader::new(content).expect(tag::SEQUENCE)?.inside().optional(tag::context(0));
-                    parsed.issuer_key_id = id.map(|id| id.content);
-                } else if oid == der::oid(oids::ALTERNATIVE_NAME) {
-                    parsed.names = Names(Some(content));
+        for extension in body.extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::SubjectKeyIdentifier(id) => parsed.key_id = Some(id.0),
+                ParsedExtension::AuthorityKeyIdentifier(authority) => {
+                    parsed.issuer_key_id = authority.key_identifier.as_ref().map(|id| id.0);
                 }
+                _ => {}
             }
         }
         Some(parsed)
     }
 
     /// DNS names.
-    pub fn dns(&self) -> Vec<&'a str> {
+    pub fn dns(&self) -> Vec<&str> {
         self.names.dns()
     }
 
     /// URIs.
-    pub fn uris(&self) -> Vec<&'a str> {
+    pub fn uris(&self) -> Vec<&str> {
         self.names.uris()
     }
 
@@ -109,30 +134,13 @@ impl<'a> Parsed<'a> {
 
     /// `ec` or `rsa`, and the length of the key in bits.
     pub fn key_kind(&self) -> Option<(&'static str, i64)> {
-        let mut public = Reader::new(self.public).expect(tag::SEQUENCE)?.inside();
-        let mut algorithm = public.expect(tag::SEQUENCE)?.inside();
-        let key = public.expect(tag::BIT_STRING)?.content.strip_prefix(&[0])?;
-        let kind = algorithm.expect(tag::OID)?.whole;
-        if kind == der::oid(oids::RSA) {
-            let modulus = Reader::new(key).expect(tag::SEQUENCE)?.inside().expect(tag::INTEGER)?.content;
-            let bytes = modulus.strip_prefix(&[0]).unwrap_or(modulus).len();
+        let (_, info) = SubjectPublicKeyInfo::from_der(self.public).ok()?;
+        if let PublicKey::RSA(key) = info.parsed().ok()? {
+            let bytes = key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus).len();
             return Some(("rsa", i64::try_from(bytes).ok()? * 8));
         }
-        let curve = algorithm.expect(tag::OID)?.whole;
-        let known = [(oids::P256, 256), (oids::P384, 384)];
-        known.into_iter().find(|(oid, _)| der::oid(oid) == curve).map(|(_, bits)| ("ec", bits))
+        let curve = info.algorithm.parameters.as_ref()?.as_oid().ok()?;
+        let known = [(OID_EC_P256, 256), (OID_NIST_EC_P384, 384)];
+        known.into_iter().find(|(oid, _)| *oid == curve).map(|(_, bits)| ("ec", bits))
     }
-}
-
-/// Identifiers (DER) and contents of a list of extensions.
-pub(super) fn extensions_of(list: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
-    let mut list = Reader::new(list).expect(tag::SEQUENCE)?.inside();
-    let mut found = Vec::new();
-    while !list.is_empty() {
-        let mut extension = list.expect(tag::SEQUENCE)?.inside();
-        let oid = extension.expect(tag::OID)?.whole;
-        extension.optional(tag::BOOLEAN);
-        found.push((oid, extension.expect(tag::OCTET_STRING)?.content));
-    }
-    Some(found)
 }

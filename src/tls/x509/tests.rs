@@ -5,6 +5,7 @@ use crate::verify::proves_role;
 use crate::{Certificate, pem};
 use std::net::IpAddr;
 use std::sync::Arc;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 const NOW: i64 = 1_796_000_000;
 
@@ -98,5 +99,157 @@ fn cut_certificates_are_refused() {
     let (ca, _) = authority();
     for end in 0..ca.len() {
         assert!(Parsed::of(&ca[..end]).is_err(), "cut at {end}");
+    }
+}
+
+/// The value of a SAN extension with these URIs.
+pub(super) fn uri_names(uris: &[&[u8]]) -> Vec<u8> {
+    yasna::construct_der(|writer| {
+        writer.write_sequence(|writer| {
+            for uri in uris {
+                writer.next().write_tagged_implicit(yasna::Tag::context(6), |writer| writer.write_bytes(uri));
+            }
+        });
+    })
+}
+
+/// Parameters with one SAN extension for each of these values.
+pub(super) fn with_alternative_names(extensions: &[Vec<u8>]) -> rcgen::CertificateParams {
+    let mut params = rcgen::CertificateParams::default();
+    let extension = |value: &Vec<u8>| rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 17], value.clone());
+    params.custom_extensions = extensions.iter().map(extension).collect();
+    params
+}
+
+/// SAN extensions in which a lenient parser finds exactly one of two URIs.
+pub(super) fn ambiguous_names() -> [Vec<Vec<u8>>; 3] {
+    let (web, db) = (b"spiffe://a/web", b"spiffe://a/db");
+    let mut truncated = uri_names(&[web, db]);
+    let length = truncated.len() - db.len() - 1;
+    truncated[length] += 1;
+    [vec![uri_names(&[web, b"spiffe://a/db\xff"])], vec![truncated], vec![uri_names(&[web]), uri_names(&[db])]]
+}
+
+#[test]
+fn a_peer_has_exactly_one_uri() {
+    let (key, _) = Key::generate().expect("a key");
+    let uri_of = |extensions: &[Vec<u8>]| {
+        peer_uri(with_alternative_names(extensions).self_signed(&key).expect("a certificate").der())
+    };
+    assert_eq!(uri_of(&[uri_names(&[b"spiffe://a/web"])]).as_deref(), Ok("spiffe://a/web"));
+    assert_eq!(uri_of(&[uri_names(&[])]), Err(PeerUriError::Count(0)));
+    assert_eq!(uri_of(&[uri_names(&[b"spiffe://a/web", b"spiffe://a/db"])]), Err(PeerUriError::Count(2)));
+    for extensions in ambiguous_names() {
+        assert_eq!(uri_of(&extensions), Err(PeerUriError::Malformed), "{extensions:?}");
+    }
+    // webpki ignores everything after a name with an unexpected tag, here a constructed [2].
+    let mut hidden = uri_names(&[b"spiffe://a/web", b"x", b"spiffe://a/db"]);
+    hidden[4 + b"spiffe://a/web".len()] = 0xa2;
+    assert_eq!(uri_of(&[hidden]), Err(PeerUriError::Malformed));
+}
+
+#[test]
+fn existing_cas_sign_and_are_cross_signed_with_byte_identical_names() {
+    // Created by Consul and OpenSSL for this test: certificate, key, key type.
+    let existing = [
+        (include_str!("testdata/consul.pem"), include_str!("testdata/consul-key.pem"), Some(("ec", 256))),
+        // The subject repeats DC and OU.
+        (include_str!("testdata/rsa-pkcs1.pem"), include_str!("testdata/rsa-pkcs1-key.pem"), Some(("rsa", 2048))),
+        // The subject has a multi-valued RDN.
+        (include_str!("testdata/p384-sec1.pem"), include_str!("testdata/p384-sec1-key.pem"), Some(("ec", 384))),
+        // There is no subject key identifier.
+        (include_str!("testdata/ed25519-pkcs8.pem"), include_str!("testdata/ed25519-pkcs8-key.pem"), None),
+    ];
+    let (old_root, old_key) = authority();
+    let old = Issuer::new(&old_root, old_key).expect("a CA");
+    let trusting = |root: &[u8]| Arc::new(pem::store(&[Certificate::from(root.to_vec())]));
+    for (certificate, key, kind) in existing {
+        let root = pem::certificates(certificate.as_bytes()).expect("PEM").remove(0);
+        let (parent, key) = (Parsed::of(&root).expect("a certificate"), Key::from_pem(key.as_bytes()).expect("a key"));
+        assert_eq!(parent.key_kind(), kind);
+        let request = Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now() - 60, now() + 3600) };
+        let csr = Csr::from_pem(&Csr::make(&key, &request).expect("a CSR")).expect("a valid CSR");
+        assert_eq!(csr.public(), parent.public);
+
+        let (leaf_key, _) = Key::generate().expect("a key");
+        let leaf = Issuer::new(&root, key).expect("a CA").issue(&request, leaf_key.public()).expect("a leaf");
+        let parsed = Parsed::of(&leaf).expect("a certificate");
+        assert_eq!((parsed.issuer, parsed.issuer_key_id), (parent.subject, parent.key_id));
+
+        let request = Request {
+            raw_subject: Some(parent.subject.to_vec()),
+            ..Request::new(Usage::Authority(None), now() - 60, now() + 3600)
+        };
+        let cross = old.issue(&request, parent.public).expect("a cross-signed certificate");
+        let parsed = Parsed::of(&cross).expect("a certificate");
+        assert_eq!((parsed.subject, parsed.public), (parent.subject, parent.public));
+
+        let chain = [Certificate::from(leaf), Certificate::from(cross)];
+        assert_eq!(proves_role(&chain[..1], &trusting(&root), "web"), Ok(()));
+        assert_eq!(proves_role(&chain, &trusting(&old_root), "web"), Ok(()));
+    }
+}
+
+#[test]
+fn certificates_have_the_extensions_of_their_usage() {
+    const CLIENT_AUTH: &[u8] = &[6, 8, 0x2b, 6, 1, 5, 5, 7, 3, 2];
+    const SERVER_AUTH: &[u8] = &[6, 8, 0x2b, 6, 1, 5, 5, 7, 3, 1];
+    let (key, _) = Key::generate().expect("a key");
+    // The last arc of the OID, whether the extension is critical, and its value.
+    let extensions = |request: Request| {
+        let der = Request { uris: vec!["a:b".into()], ..request }.self_signed(&key).expect("a certificate");
+        let (_, certificate) = X509Certificate::from_der(&der).expect("a certificate");
+        let all = certificate.extensions().iter();
+        let mut all: Vec<_> = all.map(|one| (one.oid.as_bytes()[2], one.critical, one.value.to_vec())).collect();
+        all.sort();
+        all
+    };
+    let subject_id = (14, false, [b"\x04\x20".as_slice(), &key.id()].concat());
+    let authority_id = (35, false, [b"\x30\x22\x80\x20".as_slice(), &key.id()].concat());
+    let names = |critical| (17, critical, uri_names(&[b"a:b"]));
+    let leaf = [
+        subject_id.clone(),
+        (15, true, vec![3, 2, 3, 0xb8]),
+        names(true),
+        (19, true, vec![0x30, 0]),
+        authority_id.clone(),
+        (37, false, sequence::join(&[CLIENT_AUTH, SERVER_AUTH])),
+    ];
+    assert_eq!(extensions(Request::new(Usage::Mesh, NOW, NOW)), leaf);
+    let ca = [
+        subject_id,
+        (15, true, vec![3, 2, 1, 0x86]),
+        names(false),
+        (19, true, vec![0x30, 6, 1, 1, 0xff, 2, 1, 0]),
+        (30, true, vec![0x30, 7, 0xa0, 5, 0x30, 3, 0x82, 1, b'x']),
+        authority_id,
+    ];
+    let request = Request { permitted: vec!["x".into()], ..Request::new(Usage::Authority(Some(0)), NOW, NOW) };
+    assert_eq!(extensions(Request { common_name: "CA".into(), ..request.clone() }), ca);
+    let raw_subject = Some(Parsed::of(&authority().0).expect("a certificate").subject.to_vec());
+    assert_eq!(extensions(Request { raw_subject, ..request }), ca);
+}
+
+#[test]
+fn unusual_names_and_dates_do_not_panic_the_encoder() {
+    let (key, _) = Key::generate().expect("a key");
+    let base = || Request::new(Usage::Authority(None), NOW, NOW);
+    for character in (0..=u8::MAX).map(char::from) {
+        Request { common_name: character.into(), ..base() }.self_signed(&key).expect("a certificate");
+    }
+    for not_after in [-62_167_219_200, 0, 2_524_607_999, 2_524_608_000, 253_402_300_799] {
+        let der = Request { not_after, ..base() }.self_signed(&key).expect("a certificate");
+        assert_eq!(Parsed::of(&der).expect("a certificate").not_after, not_after);
+    }
+    let invalid = [
+        Request { dns: vec!["bücher.test".into()], ..base() },
+        Request { uris: vec!["spiffe://bücher".into()], ..base() },
+        Request { permitted: vec!["bücher.test".into()], ..base() },
+        Request { not_after: 253_402_300_800, ..base() },
+        Request { not_after: -62_167_219_201, ..base() },
+        Request { not_before: i64::MIN, ..base() },
+    ];
+    for request in invalid {
+        assert!(request.self_signed(&key).is_err(), "{request:?}");
     }
 }
