@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tribune_rpc::method::ConfigEntryResolveServiceConfig;
-use tribune_sidecar::Seen;
+use tribune_sidecar::{QueryError, Seen};
 use tribune_types::mesh::ServiceConfigRequest;
 use tribune_types::service::{CONNECT_PROXY, ExposePath};
 use tribune_types::{CheckType, HealthCheck, NodeService};
@@ -30,6 +30,8 @@ pub(super) struct Exposed {
     ports: Mutex<BTreeMap<String, i64>>,
     /// Ids of those that expose checks because entries say so.
     by_entries: Mutex<BTreeSet<String>>,
+    /// IDs of the proxies for which the query of those entries has succeeded or been rejected.
+    resolved: watch::Sender<BTreeSet<String>>,
 }
 
 impl Exposed {
@@ -81,19 +83,19 @@ impl Asked<'_> {
 /// A proxy and the service that it stands for: its id, its name.
 type Beside = (String, String);
 
-/// Asks what entries say of a proxy, when that is something else than was `seen`. None if nobody can be asked.
-async fn ask(agent: Weak<Inner>, beside: Beside, seen: Seen) -> (Beside, Seen, Option<bool>) {
+/// Asks what entries say of a proxy, when that is something else than was `seen`.
+async fn ask(agent: Weak<Inner>, beside: Beside, seen: Seen) -> (Beside, Seen, Result<bool, QueryError>) {
     if !seen.is_empty() {
         sleep(PAUSE).await;
     }
     let args = ServiceConfigRequest { name: beside.1.clone(), ..ServiceConfigRequest::default() };
     let source = Inside::new(agent, &beside.0);
     match source.read::<ConfigEntryResolveServiceConfig>(args, &seen).await {
-        Ok((reply, seen)) => (beside, seen, Some(reply.config.expose.checks)),
+        Ok((reply, seen)) => (beside, seen, Ok(reply.config.expose.checks)),
         Err(error) => {
             tracing::debug!(target: "agent", proxy = beside.0, %error, "cannot ask whether checks go through a proxy");
             sleep(PAUSE).await;
-            (beside, Seen::new(), None)
+            (beside, Seen::new(), Err(error.into()))
         }
     }
 }
@@ -114,12 +116,16 @@ pub(super) async fn follow_entries(agent: Weak<Inner>, mut changes: watch::Recei
             Some((beside, seen, says)) = open.next() => {
                 let Some(agent) = agent.upgrade().map(|inner| Agent { inner }) else { return };
                 if wanted.contains(&beside) {
-                    if let Some(exposes) = says {
+                    if let Ok(exposes) = says {
                         agent.expose_by_entries(&beside.0, exposes).await;
+                    }
+                    if says.err().is_none_or(|error| error.is_rejection()) {
+                        agent.inner.exposed.resolved.send_if_modified(|ids| ids.insert(beside.0.clone()));
                     }
                     open.push(ask(Arc::downgrade(&agent.inner), beside, seen));
                 } else {
                     agent.inner.exposed.by_entries.lock().remove(&beside.0);
+                    agent.inner.exposed.resolved.send_if_modified(|ids| ids.remove(&beside.0));
                     asked.remove(&beside);
                 }
             }
@@ -142,6 +148,23 @@ impl Agent {
         let proxies = services.values().filter(|row| row.kind == CONNECT_PROXY && !row.proxy.expose.checks);
         let proxies = proxies.filter(|row| has_checks(&row.proxy.destination_service_id));
         proxies.map(|row| (row.id.clone(), row.proxy.destination_service_name.clone())).collect()
+    }
+
+    /// Waits until it is known whether config entries expose checks through a proxy. Until then its
+    /// registration may lack listeners that a running Envoy already has.
+    pub(super) async fn wait_for_exposed_checks(&self, proxy: &str) {
+        let (mut resolved, mut changes) = (self.inner.exposed.resolved.subscribe(), self.local().subscribe());
+        loop {
+            let is_resolved = resolved.borrow_and_update().contains(proxy);
+            if is_resolved || !self.exposable().iter().any(|(id, _)| id == proxy) {
+                return;
+            }
+            // both senders live as long as the agent
+            tokio::select! {
+                _ = resolved.changed() => {}
+                _ = changes.changed() => {}
+            }
+        }
     }
 
     async fn expose_by_entries(&self, proxy: &str, exposes: bool) {

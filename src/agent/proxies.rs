@@ -3,8 +3,9 @@
 
 use super::local::content_hash;
 use super::{Agent, Inner};
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
@@ -16,14 +17,16 @@ use tribune_mesh::intention::Intention;
 use tribune_rpc::method::*;
 use tribune_server::ReadEndpoint;
 use tribune_sidecar::{
-    ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, Follower, InstancesOf, LeafFor, POLL, QueryOf, Question, Seen,
-    Sidecar, Source,
+    ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, Follower, InstancesOf, LeafFor, POLL, PathPolicy, QueryError, QueryOf,
+    Question, Seen, Sidecar, Source, Violation, socket_paths,
 };
 use tribune_types::mesh::*;
 use tribune_types::prepared_query::PreparedQueryExecuteRequest;
 use tribune_types::requests::{DcRequest, NodeRequest, ReadRequest, ServiceRequest};
 use tribune_types::service::{CONNECT_PROXY, GATEWAYS, MeshGateway};
-use tribune_types::{CheckServiceNode, CheckStatus, Error, GoDuration, NodeService, QueryOptions, Result};
+use tribune_types::{
+    CheckServiceNode, CheckStatus, Error, ErrorKind, GoDuration, HealthCheck, NodeService, QueryOptions, Result,
+};
 
 /// How long a question waits for another answer.
 const WAIT: GoDuration = GoDuration::secs(300);
@@ -40,16 +43,22 @@ const GRACE: Duration = Duration::from_secs(30);
 /// The same when the agent ends.
 const LAST_GRACE: Duration = Duration::from_secs(5);
 
+/// Name of the critical check that a proxy has while it rejects all traffic.
+const CONFIGURATION_CHECK: &str = "Built-in Proxy Configuration";
+
 /// The proxies that run, by the ids of their registrations.
 #[derive(Default)]
 pub(super) struct Proxies {
     /// Follows the registrations; ends when this is dropped.
     follower: Option<(oneshot::Sender<Duration>, JoinHandle<()>)>,
+    /// `connect.allowed_proxy_dirs`.
+    directories: watch::Sender<Vec<PathBuf>>,
 }
 
 /// A proxy that runs until it is told how long it may take to end.
 struct Running {
     end: oneshot::Sender<Duration>,
+    paths: watch::Sender<PathPolicy>,
     task: JoinHandle<()>,
 }
 
@@ -57,10 +66,12 @@ impl Agent {
     /// Runs proxies for the services of this agent, or no longer.
     pub(super) fn run_proxies(&self, wanted: bool) {
         let mut proxies = self.inner.proxies.lock();
+        proxies.directories.send_replace(self.allowed_proxy_dirs());
         match (wanted, &proxies.follower) {
             (true, None) => {
                 let (end, ended) = oneshot::channel();
-                let follower = follow(Arc::downgrade(&self.inner), self.local().subscribe(), ended);
+                let directories = proxies.directories.subscribe();
+                let follower = follow(Arc::downgrade(&self.inner), self.local().subscribe(), directories, ended);
                 proxies.follower = Some((end, tokio::spawn(follower)));
             }
             (false, _) => proxies.follower.take().into_iter().for_each(|(end, _)| {
@@ -68,6 +79,51 @@ impl Agent {
             }),
             (true, Some(_)) => {}
         }
+    }
+
+    fn allowed_proxy_dirs(&self) -> Vec<PathBuf> {
+        self.config().allowed_proxy_dirs.iter().map(PathBuf::from).collect()
+    }
+
+    /// Validates the socket paths of an API registration whose proxy would run inside this agent.
+    pub(super) fn check_socket_paths(&self, service: &NodeService) -> Result<()> {
+        if !self.config().run_sidecars || !is_ours(service) {
+            return Ok(());
+        }
+        let policy = PathPolicy { directories: self.allowed_proxy_dirs(), ..PathPolicy::default() };
+        match socket_paths(service).find(|path| !policy.allows(path)) {
+            Some(path) => Err(Error::bad_request(Violation::Path(path.to_owned()).to_string())),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds, updates or removes the critical check that shows why a proxy rejects all traffic.
+    fn report_violation(&self, proxy: &str, violation: Option<&Violation>) {
+        let check_id = format!("service:{proxy}:configuration");
+        let existing = self.local().check(&check_id);
+        let is_reported =
+            existing.as_ref().is_some_and(|check| check.name == CONFIGURATION_CHECK && check.service_id == proxy);
+        let Some(violation) = violation else {
+            if is_reported {
+                let _ = self.local().remove_check(&check_id);
+            }
+            return;
+        };
+        let output = violation.to_string();
+        // the output is empty with `discard_check_output`
+        if existing.is_some_and(|check| !is_reported || check.output == output || check.output.is_empty()) {
+            return;
+        }
+        let check = HealthCheck {
+            check_id,
+            name: CONFIGURATION_CHECK.to_owned(),
+            status: CheckStatus::Critical.as_str().to_owned(),
+            output,
+            service_id: proxy.to_owned(),
+            ..HealthCheck::default()
+        };
+        // this fails only if the proxy has just been deregistered
+        let _ = self.local().add_check(check, &self.token_of_proxy(proxy), false);
     }
 
     /// A proxy that is a program of its own and asks with this token. `node` is where it is registered if not with this agent.
@@ -119,8 +175,22 @@ fn is_ours(service: &NodeService) -> bool {
     (is_sidecar || GATEWAYS.contains(&service.kind.as_str())) && is_alone()
 }
 
+/// Returns the paths that a proxy may use. Configuration files add the sockets of its own registration,
+/// and the public sockets of other sidecars, which accept mTLS only.
+fn path_policy(proxy: &str, directories: &[PathBuf], from_files: &[NodeService]) -> PathPolicy {
+    let own = from_files.iter().filter(|service| service.id == proxy).flat_map(socket_paths).map(PathBuf::from);
+    let sidecars = from_files.iter().filter(|service| service.kind == CONNECT_PROXY && !service.socket_path.is_empty());
+    let sockets = own.chain(sidecars.map(|service| PathBuf::from(&service.socket_path))).collect();
+    PathPolicy { directories: directories.to_vec(), sockets }
+}
+
 /// Starts a proxy for each sidecar that is registered, and ends those whose registration is gone.
-async fn follow(agent: Weak<Inner>, mut changes: watch::Receiver<u64>, mut ended: oneshot::Receiver<Duration>) {
+async fn follow(
+    agent: Weak<Inner>,
+    mut changes: watch::Receiver<u64>,
+    mut directories: watch::Receiver<Vec<PathBuf>>,
+    mut ended: oneshot::Receiver<Duration>,
+) {
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
     let grace = loop {
         changes.mark_unchanged();
@@ -134,15 +204,22 @@ async fn follow(agent: Weak<Inner>, mut changes: watch::Receiver<u64>, mut ended
                 let _ = proxy.end.send(GRACE);
             }
         }
+        let allowed = directories.borrow_and_update().clone();
+        let from_files = inner.local.services_from_files(|service| socket_paths(service).next().is_some());
         for id in services.keys().filter(|id| wanted(id)) {
-            running.entry(id.clone()).or_insert_with(|| {
-                let (end, ended) = oneshot::channel();
-                Running { end, task: tokio::spawn(keep(agent.clone(), id.clone(), ended)) }
+            let policy = path_policy(id, &allowed, &from_files);
+            let proxy = running.entry(id.clone()).or_insert_with(|| {
+                let ((end, ended), (paths, followed)) = (oneshot::channel(), watch::channel(policy.clone()));
+                Running { end, paths, task: tokio::spawn(keep(agent.clone(), id.clone(), followed, ended)) }
             });
+            if *proxy.paths.borrow() != policy {
+                proxy.paths.send_replace(policy);
+            }
         }
         drop((inner, services));
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { break Duration::ZERO },
+            changed = directories.changed() => if changed.is_err() { break Duration::ZERO },
             grace = &mut ended => break grace.unwrap_or_default(),
         }
     };
@@ -154,10 +231,15 @@ async fn follow(agent: Weak<Inner>, mut changes: watch::Receiver<u64>, mut ended
 }
 
 /// Runs a proxy until it is ended; one that ends by itself is started anew.
-async fn keep(agent: Weak<Inner>, id: String, mut ended: oneshot::Receiver<Duration>) {
+async fn keep(
+    agent: Weak<Inner>,
+    id: String,
+    paths: watch::Receiver<PathPolicy>,
+    mut ended: oneshot::Receiver<Duration>,
+) {
     loop {
         let source = Arc::new(Inside::new(agent.clone(), &id));
-        let sidecar = Sidecar::start(source, &id, Vec::new());
+        let sidecar = Sidecar::start_confined(source, &id, paths.clone());
         let grace = tokio::select! {
             () = notice(&agent, &id, &sidecar) => {
                 tracing::error!(target: "agent.proxy", proxy = id, "a proxy has failed and is started anew");
@@ -166,6 +248,9 @@ async fn keep(agent: Weak<Inner>, id: String, mut ended: oneshot::Receiver<Durat
             grace = &mut ended => Some(grace.unwrap_or_default()),
         };
         if let Some(grace) = grace {
+            if let Some(inner) = agent.upgrade() {
+                Agent { inner }.report_violation(&id, None);
+            }
             return sidecar.stop(grace).await;
         }
         drop(sidecar);
@@ -177,7 +262,25 @@ async fn keep(agent: Weak<Inner>, id: String, mut ended: oneshot::Receiver<Durat
 async fn notice(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     tokio::select! {
         () = sidecar.ended() => {}
-        () = note_start(agent, id, sidecar) => sidecar.ended().await,
+        _ = join(note_start(agent, id, sidecar), report_violations(agent, id, sidecar)) => sidecar.ended().await,
+    }
+}
+
+/// Keeps the configuration check of a proxy up to date. A new registration may have removed it.
+async fn report_violations(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
+    let mut violations = sidecar.violation();
+    let Some(mut changes) = agent.upgrade().map(|inner| inner.local.subscribe()) else { return };
+    loop {
+        let violation = violations.borrow_and_update().clone();
+        let Some(inner) = agent.upgrade() else { return };
+        Agent { inner }.report_violation(id, violation.as_ref());
+        let changed = tokio::select! {
+            changed = violations.changed() => changed,
+            changed = changes.changed(), if violation.is_some() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
     }
 }
 
@@ -233,8 +336,8 @@ impl Source for Inside {
         &'a self,
         question: &'a Question,
         seen: &'a Seen,
-    ) -> BoxFuture<'a, std::result::Result<(Answer, Seen), String>> {
-        Box::pin(async move { self.answer(question, seen).await.map_err(|error| error.to_string()) })
+    ) -> BoxFuture<'a, std::result::Result<(Answer, Seen), QueryError>> {
+        Box::pin(async move { self.answer(question, seen).await.map_err(QueryError::from) })
     }
 }
 
@@ -284,7 +387,13 @@ impl Inside {
         typed: fn(&tribune_mesh::ConfigEntry) -> Option<&T>,
     ) -> Result<(Arc<T>, Seen)> {
         let args = ConfigEntryQuery { kind: kind.name().to_owned(), name: name.to_owned(), ..Default::default() };
-        let (reply, seen) = self.read::<ConfigEntryGet>(args, seen).await?;
+        let (reply, seen) = match self.read::<ConfigEntryGet>(args, seen).await {
+            Err(error) if error.is(ErrorKind::UnknownEntryKind) => {
+                pause(seen).await;
+                return Ok((Arc::default(), "polled".to_owned()));
+            }
+            found => found?,
+        };
         let entry = reply.entry.as_deref().and_then(typed).cloned();
         Ok((Arc::new(entry.unwrap_or_default()), seen))
     }
@@ -346,7 +455,12 @@ impl Inside {
             }};
         }
         Ok(match question {
-            Question::Registration(id) => told!(Registration, self.registration(id, seen)),
+            Question::Registration(id) => {
+                if seen.is_empty() && self.node.is_none() {
+                    super::cache::upgrade(&self.agent)?.wait_for_exposed_checks(id).await;
+                }
+                told!(Registration, self.registration(id, seen))
+            }
             Question::Roots(()) => told!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), seen)),
             Question::Leaf(service) => {
                 let agent = super::cache::upgrade(&self.agent)?;

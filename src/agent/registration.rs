@@ -66,6 +66,11 @@ impl Agent {
         if let Some(list) = validate::error_list(&wrong) {
             return Err(Error::bad_request(format!("Failed Validation: {list}")));
         }
+        // a registration from the data directory is loaded anyway; its proxy reports the path
+        if persist == Persist::Yes {
+            self.check_socket_paths(&registration.service)?;
+            sidecar.iter().try_for_each(|sidecar| self.check_socket_paths(&sidecar.service))?;
+        }
         let _no_partial_sync = self.inner.local.pause();
         let new = !services.contains_key(&registration.service.id);
         let id = registration.service.id.clone();

@@ -315,6 +315,7 @@ fn features(r: &Reader<'_>, config: &mut RuntimeConfig) {
     config.federates_through_gateways = r.bool("connect.enable_mesh_gateway_wan_federation");
     config.peering_enabled = config.connect_enabled && r.bool("peering.enabled");
     config.run_sidecars = config.connect_enabled && r.bool("connect.run_sidecars");
+    config.allowed_proxy_dirs = r.texts("connect.allowed_proxy_dirs");
     config.connect = r.object("connect");
     config.cache_entry_fetch_rate =
         if r.is_set("cache.entry_fetch_rate") { r.float("cache.entry_fetch_rate") } else { f64::INFINITY };

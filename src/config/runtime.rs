@@ -212,6 +212,8 @@ settings! {
             "enabled": Bool = true, Restart;
             /// Run the proxies of this agent's services in the agent: [mesh.md](mesh.md#proxies-that-the-agent-runs).
             "run_sidecars": Bool, Reload;
+            /// Directories in which those proxies may use sockets and files: [mesh.md](mesh.md#sockets-and-files).
+            "allowed_proxy_dirs": Texts, Reload;
             /// Who signs: `consul`.
             "ca_provider": Text, Restart;
             /// Its settings.
@@ -313,6 +315,8 @@ settings! {
         peering_enabled: bool;
         /// `connect.run_sidecars`, while the authority is on.
         run_sidecars: bool;
+        /// `connect.allowed_proxy_dirs`.
+        allowed_proxy_dirs: Vec<String>;
         /// `connect` as given.
         #[debug("{}", hidden(connect))]
         connect: Map<String, Value>;

@@ -96,6 +96,8 @@ pub enum Bind {
 pub enum Accept {
     /// Everybody who reaches it, without TLS: the programs beside the proxy.
     Plain,
+    /// Clients on the same host, without TLS: the source address is a loopback address or the address that was dialed.
+    SameHost,
     /// Identities of the mesh, by these rules.
     Mesh(Arc<Rules>),
     /// Everybody, with TLS, and nobody is asked for a certificate: programs outside of the mesh.

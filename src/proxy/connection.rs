@@ -9,7 +9,7 @@ use crate::proxy::Shared;
 use crate::rules::{Decision, Gate};
 use crate::stream::{Raw, Stream};
 use crate::tunnel::{Amounts, join};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
@@ -76,11 +76,25 @@ fn refusal(visit: &Visit, how: for<'a> fn(&'a Gate, &SpiffeId) -> Decision<'a>) 
     (!decision.allowed).then(|| decision.rule.to_owned())
 }
 
+/// Returns whether a connection comes from this host.
+fn is_same_host(raw: &Raw) -> bool {
+    let Raw::Tcp(stream, _) = raw else { return true };
+    matches!((stream.peer_addr(), stream.local_addr()), (Ok(from), Ok(to)) if is_same_ip_or_loopback(from.ip(), to.ip()))
+}
+
+/// Matches a source address as Envoy's `SAME_IP_OR_LOOPBACK` does. Only 127.0.0.1 and ::1 count as loopback.
+fn is_same_ip_or_loopback(from: IpAddr, to: IpAddr) -> bool {
+    let from = from.to_canonical();
+    from == to.to_canonical() || from == Ipv4Addr::LOCALHOST || from == Ipv6Addr::LOCALHOST
+}
+
 /// Does what a listener asks for before anything is said.
 async fn open(visit: &mut Visit, mut raw: Raw, places: &Places) -> Result<Stream, String> {
     let policy = visit.now.borrow().policy.clone();
     match &policy.config.accept {
         Accept::Plain => Ok(Stream::plain(raw)),
+        Accept::SameHost if is_same_host(&raw) => Ok(Stream::plain(raw)),
+        Accept::SameHost => Err("this listener accepts connections from its own host only".into()),
         Accept::Mesh(_) => shake_hands(visit, raw, policy.config.protocol, places).await,
         Accept::Tls(_) => {
             let Some(Ok(front)) = &policy.front else { return Err("this listener has no TLS".into()) };
@@ -95,7 +109,9 @@ async fn open(visit: &mut Visit, mut raw: Raw, places: &Places) -> Result<Stream
             match &policy.config.accept {
                 Accept::Mesh(_) => shake_hands(visit, raw, policy.config.protocol, places).await,
                 Accept::Plain => Ok(Stream::plain(raw)),
-                Accept::Tls(_) | Accept::ByName => Err("a name leads to the mesh, or further on".into()),
+                Accept::SameHost | Accept::Tls(_) | Accept::ByName => {
+                    Err("a name leads to the mesh, or further on".into())
+                }
             }
         }
     }

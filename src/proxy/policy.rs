@@ -146,7 +146,7 @@ impl Policy {
         };
         let reading = reading(config, told);
         let (gate, tokens) = match &config.accept {
-            Accept::Plain | Accept::Tls(_) | Accept::ByName => (None, Tokens::default()),
+            Accept::Plain | Accept::SameHost | Accept::Tls(_) | Accept::ByName => (None, Tokens::default()),
             Accept::Mesh(rules) => (Some(Gate::new(rules, reading.literal)), shared.providers.of(rules)),
         };
         let front = match &config.accept {

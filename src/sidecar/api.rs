@@ -1,5 +1,6 @@
 //! Answers of an agent over HTTP, ours or the reference's.
 
+use crate::error::QueryError;
 use crate::facts::{ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, InstancesOf, LeafFor, QueryOf, Question};
 use crate::follow::{POLL, Seen, Source};
 use futures::future::BoxFuture;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tribune_client::{Body, Client, Error, Method, Params, Path, Response};
+use tribune_types::ErrorKind;
 use tribune_types::spiffe::{SpiffeId, Subject};
 
 /// How long a question waits for another answer.
@@ -117,7 +119,7 @@ impl Api {
         }
     }
 
-    async fn answer(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen), String> {
+    async fn answer(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen), QueryError> {
         let asked = Api::request(question);
         let known = Some(seen.as_str()).filter(|seen| !seen.is_empty());
         let cursor = asked.cursor.filter(|_| seen != NOWHERE);
@@ -130,7 +132,8 @@ impl Api {
             }
         };
         let sending = self.client.send(asked.method, asked.path, params, asked.body);
-        let response = timeout(SILENCE, sending).await.map_err(|_| "the agent says nothing".to_owned())?;
+        let response =
+            timeout(SILENCE, sending).await.map_err(|_| QueryError::Failed("the agent did not respond".to_owned()))?;
         let response = response.map_err(reason)?;
         let is_entry = matches!(
             question,
@@ -150,11 +153,15 @@ impl Api {
             // nothing is said about it
             200 if policy.is_some() => read(question, json!({ "Authorized": policy.as_deref() == Some("allow") })),
             404 if is_entry => read(question, json!({})),
+            400 | 500 if is_entry && is_unknown_kind(&response) => read(question, json!({})),
             // agents of another make keep it to themselves
             404 if *question == Question::Peers(()) => read(question, json!([])),
             _ => read(question, response.success().map_err(reason)?.json().map_err(reason)?),
         };
-        Ok((answer.map_err(|error| error.to_string())?, place.unwrap_or_else(|| NOWHERE.to_owned())))
+        Ok((
+            answer.map_err(|error| QueryError::Failed(error.to_string()))?,
+            place.unwrap_or_else(|| NOWHERE.to_owned()),
+        ))
     }
 }
 
@@ -178,13 +185,21 @@ fn header(response: &Response, name: &str) -> Option<String> {
     response.headers.get(name)?.to_str().ok().map(str::to_owned)
 }
 
-/// What went wrong, without the address that was asked: that differs for each question.
-fn reason(error: Error) -> String {
-    let text = error.to_string();
-    match text.split_once("\": ") {
-        Some((_, reason)) => reason.to_owned(),
-        None => text,
-    }
+/// Returns whether the servers are too old for the kind of config entry that was requested.
+fn is_unknown_kind(response: &Response) -> bool {
+    ErrorKind::of_text(String::from_utf8_lossy(&response.body).trim()) == Some(ErrorKind::UnknownEntryKind)
+}
+
+/// Classifies an error. The message omits the URL, which differs for each query.
+fn reason(error: Error) -> QueryError {
+    let is_rejection = match &error {
+        Error::Status { code: 400 | 404 | 405, .. } => true,
+        Error::Status { body, .. } => QueryError::from(tribune_types::Error::from_text(body)).is_rejection(),
+        _ => false,
+    };
+    let message = error.to_string();
+    let message = message.split_once("\": ").map_or(message.as_str(), |(_, reason)| reason).to_owned();
+    if is_rejection { QueryError::Rejected(message) } else { QueryError::Failed(message) }
 }
 
 /// `null` says as little as nothing.
@@ -253,7 +268,7 @@ pub fn read(question: &Question, mut body: Value) -> serde_json::Result<Answer> 
 }
 
 impl Source for Api {
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), String>> {
+    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
         Box::pin(self.answer(question, seen))
     }
 }

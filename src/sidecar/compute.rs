@@ -56,7 +56,7 @@ pub struct Parts {
 pub fn compute(facts: &Facts<'_>, proxy: &str, before: &ProxyState) -> Option<ProxyState> {
     let registration = facts.registration(proxy.to_owned()).ok()?;
     // all is asked before anything is missed: the answers come together
-    let mesh = said(facts.mesh_defaults(()));
+    let mesh = facts.mesh_defaults(());
     let state = match registration.kind.as_str() {
         CONNECT_PROXY => sidecar(facts, registration, before),
         API_GATEWAY => api_gateway::compute(facts, registration, before),
@@ -65,7 +65,8 @@ pub fn compute(facts: &Facts<'_>, proxy: &str, before: &ProxyState) -> Option<Pr
         TERMINATING_GATEWAY => terminating::compute(facts, registration, before),
         _ => None,
     }?;
-    let mesh = mesh.ok().map(|mesh| (mesh != MeshDefaults::default()).then(|| kept(mesh, before.mesh.as_ref())))?;
+    let mesh =
+        mesh.ok().map(|mesh| (*mesh != MeshDefaults::default()).then(|| kept(mesh.clone(), before.mesh.as_ref())))?;
     Some(ProxyState { mesh, ..state })
 }
 
@@ -160,22 +161,14 @@ impl State<'_> {
     }
 }
 
-/// What somebody says who may say nothing, or whom one may not ask.
-pub fn said<T: Clone + Default>(found: Result<&T, Missing>) -> Result<T, Missing> {
-    match found {
-        Err(Missing::Refused) => Ok(T::default()),
-        found => found.cloned(),
-    }
-}
-
 /// The registration with what entries say where it is silent.
 ///
 /// # Errors
-/// They are not known yet.
+/// An entry is unknown. A failed query never counts as an absent entry, which could drop a required filter.
 pub fn complete(facts: &Facts<'_>, registration: &NodeService) -> Result<NodeService, Missing> {
     let name = &question(registration).name;
-    let (proxies, service) = (said(facts.proxy_defaults(())), said(facts.service_defaults(name.clone())));
-    let (proxies, service) = (proxies?, service?);
+    let (proxies, service) = (facts.proxy_defaults(()), facts.service_defaults(name.clone()));
+    let (proxies, service) = (proxies?.clone(), service?.clone());
     // chains know the protocols of the services that are used, and by more entries than these two
     let protocol = proxies.config.get("protocol").cloned();
     let mut config = proxies.config.clone();

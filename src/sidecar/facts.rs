@@ -95,7 +95,7 @@ pub enum Missing {
 pub enum Fact {
     /// Its last answer.
     Known(Answer),
-    /// It never had one.
+    /// The query has failed and has never succeeded.
     Refused,
 }
 
@@ -136,6 +136,19 @@ impl<'a> Facts<'a> {
             Some(Fact::Known(answer)) => Ok(answer),
             Some(Fact::Refused) => Err(Missing::Refused),
             None => Err(Missing::Yet),
+        }
+    }
+}
+
+impl Question {
+    /// Returns whether the result may depend on another datacenter, which can be down for a long time.
+    pub(crate) fn is_remote(&self) -> bool {
+        match self {
+            Question::Instances(of) | Question::Members(of) => !of.datacenter.is_empty(),
+            Question::MeshGateways(datacenter) => !datacenter.is_empty(),
+            // a prepared query can fail over to other datacenters
+            Question::Query(_) => true,
+            _ => false,
         }
     }
 }

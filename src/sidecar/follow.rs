@@ -1,6 +1,12 @@
-//! Keeps all that a proxy has to know: a waiting query for each question, and what follows from every answer.
+//! Runs a blocking query for each input of a proxy and recomputes its state whenever one changes.
+//!
+//! The first state is published only when every input is known. The proxy may be an Envoy that
+//! already has a configuration from before a restart of the agent, and a partial state would remove
+//! its listeners or filters. Later states never wait: a part with an unknown input stays as it is,
+//! so that a changed intention takes effect immediately.
 
 use crate::compute::compute;
+use crate::error::QueryError;
 use crate::facts::{Answer, Fact, Facts, Question};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tribune_mesh::proxy_state::ProxyState;
 
 /// How often questions are asked again that cannot wait for another answer.
@@ -19,6 +25,10 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Longest pause after a failure.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// How long the first state waits for other datacenters once all local inputs are known. It exceeds
+/// the maximum backoff, so a query that failed while the local servers were down is retried in time.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// An answer that is still the same and comes sooner than this was not waited for.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);
@@ -34,16 +44,18 @@ pub trait Source: Send + Sync + 'static {
     /// The answer to a question: at once when `seen` is empty, else when it is another one than that, or after a while.
     ///
     /// # Errors
-    /// It was refused, or nobody could be asked; for people.
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), String>>;
+    /// The query was rejected, or it failed.
+    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>>;
 }
 
 /// An answer that has come, or why none has.
-type Told = (Question, Result<Answer, String>);
+type Told = (Question, Result<Answer, QueryError>);
 
 /// A question that is kept open until this is dropped.
 struct Open {
     fact: Option<Fact>,
+    /// There has been a result or a rejection, so the first state does not wait for this query.
+    is_resolved: bool,
     task: JoinHandle<()>,
 }
 
@@ -56,6 +68,7 @@ impl Drop for Open {
 /// Follows what a proxy is to do, until it is dropped.
 pub struct Follower {
     state: watch::Receiver<Arc<ProxyState>>,
+    kind: watch::Receiver<String>,
     task: JoinHandle<()>,
 }
 
@@ -69,8 +82,14 @@ impl Follower {
     /// Follows the proxy with this id. What is `known` is not asked for.
     pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(Question, Answer)>) -> Follower {
         let (publish, state) = watch::channel(Arc::default());
-        let task = tokio::spawn(follow(source, proxy.to_owned(), known, publish));
-        Follower { state, task }
+        let (publish_kind, kind) = watch::channel(String::new());
+        let task = tokio::spawn(follow(source, proxy.to_owned(), known, publish, publish_kind));
+        Follower { state, kind, task }
+    }
+
+    /// Returns the kind of the proxy's registration. It is set before the state that belongs to it.
+    pub(crate) fn kind(&self) -> watch::Receiver<String> {
+        self.kind.clone()
     }
 
     /// What the proxy is told.
@@ -84,24 +103,50 @@ async fn follow(
     proxy: String,
     known: Vec<(Question, Answer)>,
     publish: watch::Sender<Arc<ProxyState>>,
+    publish_kind: watch::Sender<String>,
 ) {
     let (tell, mut told) = mpsc::channel(WAITING);
     let given: BTreeMap<Question, Fact> =
         known.into_iter().map(|(question, answer)| (question, Fact::Known(answer))).collect();
     let (mut open, mut failure) = (BTreeMap::<Question, Open>::new(), String::new());
+    let (mut is_started, mut remote_deadline) = (false, None);
     loop {
         let answered = open.iter().filter_map(|(question, open)| Some((question.clone(), open.fact.clone()?)));
         let facts: BTreeMap<Question, Fact> = given.clone().into_iter().chain(answered).collect();
-        let asked = {
+        let before = publish.borrow().clone();
+        let (state, kind, asked) = {
             let facts = Facts::new(&facts);
-            let before = publish.borrow().clone();
-            if let Some(state) = compute(&facts, &proxy, &before).filter(|state| *state != *before) {
-                publish.send_replace(Arc::new(state));
-            }
-            facts.asked()
+            let kind = facts.registration(proxy.clone()).map(|service| service.kind.clone()).unwrap_or_default();
+            (compute(&facts, &proxy, &before), kind, facts.asked())
         };
-        change(&mut open, &asked, &given, |question| tokio::spawn(keep_asking(source.clone(), question, tell.clone())));
-        let Some(first) = told.recv().await else { return };
+        // without a state the computation ended early, and did not reach all queries that it needs
+        if state.is_some() {
+            open.retain(|question, _| asked.contains(question));
+        }
+        start(&mut open, &asked, &given, |question| tokio::spawn(keep_asking(source.clone(), question, tell.clone())));
+        if !is_started {
+            let unresolved = || open.iter().filter(|(_, open)| !open.is_resolved);
+            let is_local_known = state.is_some() && unresolved().all(|(question, _)| question.is_remote());
+            is_started = is_local_known && unresolved().next().is_none();
+            remote_deadline = (is_local_known && !is_started)
+                .then(|| remote_deadline.unwrap_or_else(|| Instant::now() + REMOTE_TIMEOUT));
+        }
+        if let Some(state) = state.filter(|state| is_started && *state != *before) {
+            publish_kind.send_replace(kind);
+            publish.send_replace(Arc::new(state));
+        }
+        let received = match remote_deadline {
+            Some(deadline) => timeout_at(deadline, told.recv()).await,
+            None => Ok(told.recv().await),
+        };
+        let Ok(first) = received else {
+            for (query, open) in open.iter_mut().filter(|(_, open)| !open.is_resolved) {
+                tracing::warn!(target: "proxy", proxy, ?query, "starting without a result from another datacenter");
+                (open.fact, open.is_resolved) = (Some(Fact::Refused), true);
+            }
+            continue;
+        };
+        let Some(first) = first else { return };
         // what came together is looked at together
         let mut next = Some(first);
         while let Some((question, answer)) = next {
@@ -113,30 +158,35 @@ async fn follow(
     }
 }
 
-/// Opens the questions that are new and closes those that nobody asks any more.
-fn change(
+/// Starts the queries that are not running yet.
+fn start(
     open: &mut BTreeMap<Question, Open>,
     asked: &BTreeSet<Question>,
     given: &BTreeMap<Question, Fact>,
     begin: impl Fn(Question) -> JoinHandle<()>,
 ) {
-    open.retain(|question, _| asked.contains(question));
     for question in asked.iter().filter(|question| !given.contains_key(question)) {
-        open.entry(question.clone()).or_insert_with(|| Open { fact: None, task: begin(question.clone()) });
+        open.entry(question.clone()).or_insert_with(|| Open {
+            fact: None,
+            is_resolved: false,
+            task: begin(question.clone()),
+        });
     }
 }
 
 /// The last answer stands until there is another one, whoever cannot be asked meanwhile. `failure` is what was said last: one agent that
 /// is away fails all questions.
-fn note(proxy: &str, question: &Question, open: &mut Open, answer: Result<Answer, String>, failure: &mut String) {
+fn note(proxy: &str, question: &Question, open: &mut Open, answer: Result<Answer, QueryError>, failure: &mut String) {
     match answer {
         Ok(answer) => {
             failure.clear();
-            open.fact = Some(Fact::Known(answer));
+            (open.fact, open.is_resolved) = (Some(Fact::Known(answer)), true);
         }
         Err(error) => {
+            open.is_resolved |= error.is_rejection();
+            let error = error.to_string();
             if *failure != error {
-                tracing::warn!(target: "proxy", proxy, ?question, error, "no answer: what was known goes on to hold");
+                tracing::warn!(target: "proxy", proxy, ?question, error, "query failed, keeping the current configuration");
                 *failure = error;
             }
             open.fact.get_or_insert(Fact::Refused);
@@ -144,15 +194,18 @@ fn note(proxy: &str, question: &Question, open: &mut Open, answer: Result<Answer
     }
 }
 
-/// Asks one question again and again, and tells what is new: other answers, and the first failure in a row.
+/// Asks one question again and again, and tells what is new: other answers, the first error in a row,
+/// and a rejection after failures.
 async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Sender<Told>) {
     let (mut seen, mut last, mut pause) = (Seen::new(), None, FIRST_PAUSE);
+    let mut last_error = None;
     loop {
         let begun = Instant::now();
         match source.ask(&question, &seen).await {
             Ok((answer, next)) => {
                 let is_same = next == seen && begun.elapsed() < SHORTEST_WAIT;
                 (seen, pause) = (next, FIRST_PAUSE);
+                last_error = None;
                 if last.as_ref() != Some(&answer) {
                     last = Some(answer.clone());
                     if tell.send((question.clone(), Ok(answer))).await.is_err() {
@@ -163,7 +216,8 @@ async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Se
                 }
             }
             Err(error) => {
-                if pause == FIRST_PAUSE && tell.send((question.clone(), Err(error))).await.is_err() {
+                let is_new = last_error.replace(error.is_rejection()) != Some(error.is_rejection());
+                if is_new && tell.send((question.clone(), Err(error))).await.is_err() {
                     return;
                 }
                 // all agents of a machine come back at once, and so do not all who ask them

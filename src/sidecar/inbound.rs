@@ -136,7 +136,10 @@ pub fn exposed(proxy: &NodeService) -> Parts {
         let ExposePath { listener_port, path, local_path_port, protocol, parsed_from_check } = path;
         let Ok(port @ 1..) = u16::try_from(*listener_port) else { continue };
         let Some(application) = application(&proxy.proxy, *local_path_port) else { continue };
-        let address = if *parsed_from_check { check_address(proxy) } else { listening(proxy, settings) };
+        let (address, accept) = match parsed_from_check {
+            true => (check_address(proxy), Accept::SameHost),
+            false => (listening(proxy, settings), Accept::Plain),
+        };
         let protocol = if protocol == "http2" { Protocol::Http2 } else { Protocol::Http };
         let name = format!("exposed:{port}");
         let matches = RequestMatch { path: PathMatch::Exact(path.clone()), ..RequestMatch::default() };
@@ -144,7 +147,7 @@ pub fn exposed(proxy: &NodeService) -> Parts {
             name: name.clone(),
             bind: Bind::Tcp((address, port).into()),
             identity: None,
-            accept: Accept::Plain,
+            accept,
             protocol,
             routes: vec![Route { matches, ..to(&name) }],
             max_connections: 0,

@@ -16,11 +16,14 @@
 //! | `opaque` | free settings of registrations |
 //! | `follow` | open questions, and computing anew |
 //! | `api` | answers of an agent over HTTP |
+//! | `error` | failed and rejected queries |
+//! | `restrict` | required extensions and allowed paths, for the built-in proxy |
 //! | `run` | a proxy that follows |
 
 mod api;
 mod api_gateway;
 mod compute;
+mod error;
 mod facts;
 mod follow;
 mod gateway;
@@ -30,6 +33,7 @@ mod mesh_gateway;
 mod opaque;
 mod peers;
 mod redirected;
+mod restrict;
 mod routes;
 mod rules;
 mod run;
@@ -44,10 +48,12 @@ pub const OWN_PROCESS: &str = "external-proxy";
 
 pub use api::Api;
 pub use compute::compute;
+pub use error::QueryError;
 pub use facts::{
     ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, Fact, Facts, InstancesOf, LeafFor, Missing, QueryOf, Question,
 };
 pub use follow::{Follower, POLL, Seen, Source};
 pub use inbound::check_address;
 pub use redirected::OUTBOUND_PORT;
+pub use restrict::{PathPolicy, Violation, socket_paths};
 pub use run::Sidecar;

@@ -1,6 +1,6 @@
 //! Discovery chains as routes and clusters (`spec/mesh.md` 10, 13.4).
 
-use crate::compute::{Own, said};
+use crate::compute::Own;
 use crate::facts::{Facts, InstancesOf, Missing};
 use crate::mesh_gateway::gateways;
 use crate::peers::imported;
@@ -181,7 +181,7 @@ impl Way<'_> {
             // a gateway out of the mesh calls functions itself
             instances if instances.iter().any(|row| row.service.kind == TERMINATING_GATEWAY) => None,
             _ if target.service == self.chain.service_name => function(&self.chain.envoy_extensions),
-            [] => function(&said(self.facts.service_defaults(target.service.clone()))?.envoy_extensions),
+            [] => function(&self.facts.service_defaults(target.service.clone())?.envoy_extensions),
             _ => None,
         };
         Ok(found.map(Arc::new))

@@ -3,23 +3,44 @@
 use crate::facts::{Answer, Question};
 use crate::follow::{Follower, Source};
 use crate::inbound::PUBLIC;
+use crate::restrict::{PathPolicy, Restricted, Violation, restrict};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tribune_mesh::proxy_state::ProxyState;
 use tribune_proxy::{Proxy, Status};
 
 /// A running proxy beside a service. It ends at once when it is dropped; see [`Sidecar::stop`].
 pub struct Sidecar {
     follower: Follower,
     proxy: Proxy,
+    state: watch::Receiver<Arc<ProxyState>>,
+    violation: watch::Receiver<Option<Violation>>,
 }
 
 impl Sidecar {
     /// Starts the proxy with this id. What is `known` is not asked for.
     pub fn start(source: Arc<dyn Source>, id: &str, known: Vec<(Question, Answer)>) -> Sidecar {
-        let follower = Follower::start(source, id, known);
-        let proxy = Proxy::start(id, follower.state(), rand::random());
-        Sidecar { follower, proxy }
+        Sidecar::of(Follower::start(source, id, known), id, None)
+    }
+
+    /// Starts a proxy that uses only the sockets and files that `paths` allows.
+    pub fn start_confined(source: Arc<dyn Source>, id: &str, paths: watch::Receiver<PathPolicy>) -> Sidecar {
+        Sidecar::of(Follower::start(source, id, Vec::new()), id, Some(paths))
+    }
+
+    fn of(follower: Follower, id: &str, paths: Option<watch::Receiver<PathPolicy>>) -> Sidecar {
+        let (publish, state) = watch::channel(Arc::default());
+        let (report, violation) = watch::channel(None);
+        tokio::spawn(apply_restrictions(id.to_owned(), follower.state(), follower.kind(), paths, publish, report));
+        let proxy = Proxy::start(id, state.clone(), rand::random());
+        Sidecar { follower, proxy, state, violation }
+    }
+
+    /// Returns why the proxy rejects all traffic, while it does.
+    pub fn violation(&self) -> watch::Receiver<Option<Violation>> {
+        self.violation.clone()
     }
 
     /// How far it is.
@@ -35,7 +56,7 @@ impl Sidecar {
 
     /// Waits until it ends by itself, which is a failure.
     pub async fn ended(&self) {
-        let (mut status, mut state) = (self.status(), self.follower.state());
+        let (mut status, mut state) = (self.status(), self.state.clone());
         tokio::select! {
             _ = status.wait_for(|_| false) => {}
             _ = state.wait_for(|_| false) => {}
@@ -46,5 +67,46 @@ impl Sidecar {
     pub async fn stop(self, grace: Duration) {
         drop(self.follower);
         self.proxy.stop(grace).await;
+    }
+}
+
+/// Restricts each state and passes it to the proxy, until the follower is dropped.
+async fn apply_restrictions(
+    proxy: String,
+    mut states: watch::Receiver<Arc<ProxyState>>,
+    kind: watch::Receiver<String>,
+    mut paths: Option<watch::Receiver<PathPolicy>>,
+    publish: watch::Sender<Arc<ProxyState>>,
+    report: watch::Sender<Option<Violation>>,
+) {
+    let mut logged = BTreeSet::new();
+    loop {
+        let policy_changed = async {
+            if let Some(paths) = &mut paths
+                && paths.changed().await.is_ok()
+            {
+                return;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            changed = states.changed() => if changed.is_err() { return },
+            () = policy_changed => {}
+        }
+        let (full, kind) = (states.borrow_and_update().clone(), kind.borrow().clone());
+        let policy = paths.as_mut().map(|paths| paths.borrow_and_update().clone());
+        let Restricted { state, fatal, skipped } = restrict(&full, &kind, policy.as_ref());
+        for error in skipped.difference(&logged) {
+            tracing::error!(target: "proxy", proxy, %error, "skipping a socket or file");
+        }
+        logged = skipped;
+        publish.send_replace(Arc::new(state));
+        if *report.borrow() != fatal {
+            match &fatal {
+                Some(error) => tracing::error!(target: "proxy", proxy, %error, "rejecting all traffic"),
+                None => tracing::info!(target: "proxy", proxy, "accepting traffic again"),
+            }
+            report.send_replace(fatal);
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Terminating gateways: services outside of the mesh join it, each with an identity and the intentions of its own (`spec/mesh.md` 2.8, 14).
 
-use crate::compute::{Parts, State, complete, identity, said};
+use crate::compute::{Parts, State, complete, identity};
 use crate::facts::{Facts, InstancesOf, Missing};
 use crate::gateway::{MOST, Part, listener, parts, places, public};
 use crate::routes::{address, balance, endpoint, time};
@@ -52,11 +52,11 @@ fn behind(facts: &Facts<'_>, row: &GatewayService) -> Result<Parts, Missing> {
     // all are asked before any is missed: the answers come together
     let identity = identity(facts, name, facts.leaf(name.clone()));
     let (intentions, open) = (facts.intentions(name.clone()), facts.open_by_default(name.clone()));
-    let (defaults, proxies) = (said(facts.service_defaults(name.clone())), said(facts.proxy_defaults(())));
-    let resolvers = said(facts.resolvers(()));
+    let (defaults, proxies) = (facts.service_defaults(name.clone()), facts.proxy_defaults(()));
+    let resolvers = facts.resolvers(());
     let (identity, own) = identity?;
     let (intentions, defaults, resolvers) = (intentions?, defaults?, resolvers?);
-    let resolver = resolvers.into_iter().find(|resolver| is_same(&resolver.name, name)).unwrap_or_default();
+    let resolver = resolvers.iter().find(|resolver| is_same(&resolver.name, name)).cloned().unwrap_or_default();
     let providers = rules::providers(facts, intentions)?;
     let peers = peers::known(facts)?;
     let accept = Accept::Mesh(Arc::new(rules::rules(intentions, &providers, *open?, (&own.trust_domain, peers))));

@@ -42,6 +42,8 @@ pub enum ErrorKind {
     BadRequest,
     /// The server does not know the method: it is older, or of another make.
     UnknownMethod,
+    /// The server does not support this kind of config entry, so it has no such entry.
+    UnknownEntryKind,
 }
 
 const NO_LEADER: &str = "No cluster leader";
@@ -85,7 +87,7 @@ const WHOLE: [(&str, ErrorKind); 20] = [
 ];
 
 /// Beginnings of the texts of other servers.
-const BEGINNINGS: [(&str, ErrorKind); 11] = [
+const BEGINNINGS: [(&str, ErrorKind); 12] = [
     (PERMISSION_DENIED, ErrorKind::PermissionDenied),
     ("ACL not found: ", ErrorKind::AclNotFound),
     ("Unknown service", ErrorKind::NotFound),
@@ -94,6 +96,7 @@ const BEGINNINGS: [(&str, ErrorKind); 11] = [
     ("Invalid ACL resource requested: ", ErrorKind::BadRequest),
     ("Invalid access level for ", ErrorKind::BadRequest),
     ("rpc: can't find method ", ErrorKind::UnknownMethod),
+    ("invalid config entry kind: ", ErrorKind::UnknownEntryKind),
     ("rpc error: code = PermissionDenied ", ErrorKind::PermissionDenied),
     ("rpc error: code = ResourceExhausted ", ErrorKind::Overloaded),
     ("rpc error: code = Unavailable ", ErrorKind::Unavailable),

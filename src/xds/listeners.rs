@@ -125,6 +125,9 @@ fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datac
     }
     let mut chain = Map::new();
     let protocols = protocols(listener.protocol);
+    if listener.accept == Accept::SameHost {
+        chain.insert("filter_chain_match".to_owned(), json!({ "source_type": "SAME_IP_OR_LOOPBACK" }));
+    }
     if let Accept::Tls(tls) = &listener.accept {
         chain.insert("transport_socket".to_owned(), secrets::plain(tls, protocols));
     }

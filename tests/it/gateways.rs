@@ -104,9 +104,14 @@ fn secret_parrot(files: &Files, name: &'static str) -> u16 {
     port
 }
 
+/// Lets the agent's proxies read the certificate files of a test.
+fn allow_temporary_files() -> String {
+    format!("connect {{ allowed_proxy_dirs = [{:?}] }}", std::env::temp_dir())
+}
+
 #[test]
 fn services_outside_join_the_mesh_through_a_terminating_gateway() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN).hcl(&allow_temporary_files()).start();
     let authority = Authority::new("outside");
     let safe = secret_parrot(&authority.make("safe", &["safe.example"], Life::Valid), "safe");
     for (name, port) in [("bank", parrot("bank")), ("safe", safe)] {
@@ -140,7 +145,7 @@ fn services_outside_join_the_mesh_through_a_terminating_gateway() {
 
 #[test]
 fn the_log_names_files_of_certificates_that_are_missing() {
-    let agent = dev().hcl(RUN).start();
+    let agent = dev().hcl(RUN).hcl(&allow_temporary_files()).start();
     let missing = agent.dir.join("missing.pem").display().to_string();
     agent
         .put_ok("/v1/agent/service/register", json!({ "Name": "safe", "Address": "127.0.0.1", "Port": 1 }).to_string());

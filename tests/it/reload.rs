@@ -189,6 +189,7 @@ const PROOFS: &[(&str, Proof)] = &[
         }),
     ),
     ("connect.run_sidecars", Test("a_reload_starts_and_ends_the_proxies")),
+    ("connect.allowed_proxy_dirs", Test("api_registrations_use_sockets_below_the_allowed_directories_only")),
     ("dns_config.allow_stale", Test("dns_goes_on_without_a_leader_as_long_as_it_may")),
     ("dns_config.max_stale", Test("dns_goes_on_without_a_leader_as_long_as_it_may")),
     ("cache.entry_fetch_rate", Seen("", "cache { entry_fetch_rate = 0.001 }", |w| !w.cache_follows())),

@@ -231,6 +231,13 @@ impl LocalState {
         (services.map(|(id, _)| id.clone()).collect(), checks.map(|(id, _)| id.clone()).collect())
     }
 
+    /// Returns the services that configuration files define and that match a predicate.
+    pub fn services_from_files(&self, matches: impl Fn(&NodeService) -> bool) -> Vec<NodeService> {
+        let tables = self.tables.read();
+        let services = tables.live_services().filter(|(_, state)| state.from_file && matches(&state.service));
+        services.map(|(_, state)| NodeService::clone(&state.service)).collect()
+    }
+
     /// Services and checks, counted.
     pub fn counts(&self) -> (usize, usize) {
         let tables = self.tables.read();

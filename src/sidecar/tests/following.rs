@@ -2,7 +2,7 @@
 
 use super::{World, world};
 use crate::facts::{Answer, Question};
-use crate::{Follower, Seen, Source};
+use crate::{Follower, QueryError, Seen, Source};
 use futures::future::BoxFuture;
 use serde_json::json;
 use std::sync::Arc;
@@ -21,14 +21,18 @@ struct Played {
 }
 
 impl Source for Played {
-    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), String>> {
+    fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
         let mut worlds = self.worlds.clone();
         Box::pin(async move {
             let seen = seen.parse().unwrap_or(0);
-            let (index, world) = worlds.wait_for(|(index, _)| *index > seen).await.map_err(|e| e.to_string())?.clone();
+            let (index, world) = worlds
+                .wait_for(|(index, _)| *index > seen)
+                .await
+                .map_err(|e| QueryError::Failed(e.to_string()))?
+                .clone();
             let Some(world) = world else {
                 self.refused.send_modify(|count| *count += 1);
-                return Err("the agent is away".to_owned());
+                return Err(QueryError::Failed("the agent is away".to_owned()));
             };
             match world.answer(question) {
                 Some(answer) => Ok((answer, index.to_string())),

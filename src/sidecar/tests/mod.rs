@@ -2,6 +2,8 @@
 
 mod following;
 mod peers;
+mod restrict;
+mod startup;
 
 use crate::facts::{Answer, Fact, Facts, InstancesOf, Question};
 use crate::{api, compute};
