@@ -23,7 +23,7 @@ pub enum Fields {
     Aws(AwsFields),
 }
 
-/// Mapped claims.
+/// Mapped claims. A claim that is absent or null has no key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JwtFields {
     /// `value.<name>`.
@@ -119,7 +119,7 @@ impl Fields {
 fn matches<T: Filterable>(row: &T, selector: &str) -> Result<bool, String> {
     const PREFIX: &str = "Failed to create boolean expression evaluator: ";
     match Filter::<T>::parse(selector) {
-        Ok(filter) => Ok(filter.matches(row)),
+        Ok(filter) => Ok(filter.matches_strict(row)),
         Err(error) => Err(error.text.strip_prefix(PREFIX).unwrap_or(&error.text).to_owned()),
     }
 }

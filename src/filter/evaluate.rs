@@ -126,31 +126,37 @@ impl Program {
 
     /// Evaluates with short circuit.
     pub fn run(&self, row: Value<'_>) -> bool {
-        self.root.run(row)
+        self.root.run(row, true)
+    }
+
+    /// Like [`Program::run`], but `matches` is false for a map key that is absent.
+    pub fn run_strict(&self, row: Value<'_>) -> bool {
+        self.root.run(row, false)
     }
 }
 
 impl Node {
-    fn run(&self, row: Value<'_>) -> bool {
+    fn run(&self, row: Value<'_>, absent_matches: bool) -> bool {
         match self {
-            Node::Any(terms) => terms.iter().any(|term| term.run(row)),
-            Node::All(terms) => terms.iter().all(|term| term.run(row)),
-            Node::Not(inner) => !inner.run(row),
-            Node::Match(comparison) => comparison.run(&comparison.steps, row),
+            Node::Any(terms) => terms.iter().any(|term| term.run(row, absent_matches)),
+            Node::All(terms) => terms.iter().all(|term| term.run(row, absent_matches)),
+            Node::Not(inner) => !inner.run(row, absent_matches),
+            Node::Match(comparison) => comparison.run(&comparison.steps, row, absent_matches),
         }
     }
 }
 
 impl Comparison {
-    fn run(&self, steps: &[Step], value: Value<'_>) -> bool {
+    fn run(&self, steps: &[Step], value: Value<'_>, absent_matches: bool) -> bool {
         match (steps.split_first(), value) {
             (None, value) => self.test.run(value) != self.negated,
             (Some(_), Value::Objects(rows)) => {
-                (0..rows.len()).any(|index| self.run(steps, Value::Object(rows.item(index))))
+                (0..rows.len()).any(|index| self.run(steps, Value::Object(rows.item(index)), absent_matches))
             }
-            (Some((Step::Field(field), rest)), Value::Object(row)) => self.run(rest, row.field(*field)),
+            (Some((Step::Field(field), rest)), Value::Object(row)) => self.run(rest, row.field(*field), absent_matches),
             (Some((Step::Key(key), rest)), Value::Map(map)) => match map.and_then(|map| map.get(key)) {
-                Some(value) => self.run(rest, value),
+                Some(value) => self.run(rest, value, absent_matches),
+                None if !absent_matches && matches!(self.test, Test::Regex(_)) => self.negated,
                 None => self.missing,
             },
             _ => unreachable!("steps were resolved against the kinds of the row's own table"),

@@ -71,6 +71,12 @@ impl<T: Filterable> Filter<T> {
         self.program.as_ref().is_none_or(|program| program.run(Value::Object(row)))
     }
 
+    /// Evaluates the expression for an access decision. In Consul, `key matches "pattern"` is true for any pattern when a map lacks
+    /// the key, and so it is in [`Filter::matches`]; here it is false.
+    pub fn matches_strict(&self, row: &T) -> bool {
+        self.program.as_ref().is_none_or(|program| program.run_strict(Value::Object(row)))
+    }
+
     /// Keeps the rows that match.
     ///
     /// # Errors
@@ -100,6 +106,11 @@ impl<T: Filterable> Filter<T> {
 /// Checks the grammar alone, for places where selectors are only looked at when there are rows (`/v1/agent/checks`).
 pub fn check_syntax(text: &str) -> Result<(), Error> {
     syntax(text).map(|_| ())
+}
+
+/// Returns the number of regular expressions in a filter without compiling them; zero if the filter does not parse.
+pub fn pattern_count(text: &str) -> usize {
+    syntax(text).ok().flatten().map_or(0, |syntax| syntax.size().patterns)
 }
 
 /// Compiling or evaluating an expression may take so long that others should not have to wait for it.

@@ -129,7 +129,17 @@ fn text(path: &str, value: &Value) -> Result<String, String> {
     }
 }
 
-/// The claims that are single values, under their new names; absent ones are empty.
+/// Path, mapped name and value of each mapped claim that is present and not null.
+fn present<'a>(
+    claims: &'a Map<String, Value>,
+    mappings: &'a BTreeMap<String, String>,
+) -> impl Iterator<Item = (&'a str, &'a String, &'a Value)> {
+    mappings.iter().filter_map(|(path, name)| {
+        claim(claims, path).filter(|value| !value.is_null()).map(|value| (path.as_str(), name, value))
+    })
+}
+
+/// The claims that are single values, under their mapped names. Absent and null claims are omitted.
 ///
 /// # Errors
 /// One is a list or an object.
@@ -137,14 +147,10 @@ pub(super) fn values(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, String> {
-    let value = |path: &str| match claim(claims, path) {
-        None | Some(Value::Null) => Ok(String::new()),
-        Some(value) => text(path, value),
-    };
-    mappings.iter().map(|(path, name)| Ok((name.clone(), value(path)?))).collect()
+    present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), text(path, value)?))).collect()
 }
 
-/// The claims that are lists, under their new names; absent ones are empty, a single text is a list of one.
+/// The claims that are lists, under their mapped names. Absent and null claims are omitted; a string is a list of one.
 ///
 /// # Errors
 /// One is something else.
@@ -152,13 +158,12 @@ pub(super) fn lists(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, Vec<String>>, String> {
-    let list = |path: &str| match claim(claims, path) {
-        None | Some(Value::Null) => Ok(Vec::new()),
-        Some(Value::Array(items)) => items.iter().map(|item| text(path, item)).collect(),
-        Some(Value::String(text)) => Ok(vec![text.clone()]),
-        Some(_) => Err(format!("{path:?} list claim could not be converted to string list")),
+    let list = |path: &str, value: &Value| match value {
+        Value::Array(items) => items.iter().map(|item| text(path, item)).collect(),
+        Value::String(text) => Ok(vec![text.clone()]),
+        _ => Err(format!("{path:?} list claim could not be converted to string list")),
     };
-    mappings.iter().map(|(path, name)| Ok((name.clone(), list(path)?))).collect()
+    present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), list(path, value)?))).collect()
 }
 
 #[cfg(test)]
@@ -208,11 +213,11 @@ mod tests {
         let mappings = |paths: &[&str]| paths.iter().map(|path| ((*path).to_owned(), (*path).to_owned())).collect();
         let found = values(&claims, &mappings(&["sub", "n", "f", "t", "/a~1b", "/o/k/1/q", "/o/k/9", "none"]));
         let found: Vec<String> = found.expect("values").into_values().collect();
-        assert_eq!(found, ["x", "r", "", "1.5", "7", "", "bob", "true"]);
+        assert_eq!(found, ["x", "r", "1.5", "7", "bob", "true"]);
         assert!(values(&claims, &mappings(&["o"])).is_err());
         let found = lists(&map(json!({"g": ["a", 1], "s": "one"})), &mappings(&["g", "s", "none"])).expect("lists");
         let found: Vec<Vec<String>> = found.into_values().collect();
-        assert_eq!(found, [vec!["a".to_owned(), "1".to_owned()], vec![], vec!["one".to_owned()]]);
+        assert_eq!(found, [vec!["a".to_owned(), "1".to_owned()], vec!["one".to_owned()]]);
         assert!(lists(&claims, &mappings(&["n"])).is_err());
     }
 

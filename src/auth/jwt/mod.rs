@@ -181,7 +181,7 @@ impl Validator {
         let value: BTreeMap<_, _> =
             empty(&self.config.claim_mappings).into_iter().map(|name| (name, String::new())).collect();
         let list = empty(&self.config.list_claim_mappings).into_iter().map(|name| (name, Vec::new())).collect();
-        identity(value, list)
+        self.identity(value, list)
     }
 
     /// The identity of a token, at this moment.
@@ -216,13 +216,15 @@ impl Validator {
         claims::check_audience(&claims, &self.config.bound_audiences)?;
         let value = claims::values(&claims, &self.config.claim_mappings)?;
         let list = claims::lists(&claims, &self.config.list_claim_mappings)?;
-        Ok(identity(value, list))
+        Ok(self.identity(value, list))
     }
-}
 
-fn identity(value: BTreeMap<String, String>, list: BTreeMap<String, Vec<String>>) -> Identity {
-    let variables = value.iter().map(|(name, text)| (format!("value.{name}"), text.clone())).collect();
-    Identity { fields: Fields::Jwt(JwtFields { value, list }), variables }
+    /// Selectors see only the claims that are present. In bind names, an absent claim is the empty string.
+    fn identity(&self, value: BTreeMap<String, String>, list: BTreeMap<String, Vec<String>>) -> Identity {
+        let variable = |name: &String| (format!("value.{name}"), value.get(name).cloned().unwrap_or_default());
+        let variables = self.config.claim_mappings.values().map(variable).collect();
+        Identity { fields: Fields::Jwt(JwtFields { value, list }), variables }
+    }
 }
 
 #[cfg(test)]

@@ -85,6 +85,42 @@ async fn a_token_of_a_known_key_becomes_an_identity() {
 }
 
 #[tokio::test]
+async fn selectors_do_not_see_absent_or_null_claims() {
+    // Selector, result without the claim, result with an empty claim. Recorded from Consul 1.8.7, except for `matches`
+    // without the claim, which Consul takes as true.
+    let cases = [
+        (r#""user" in value"#, false, true),
+        (r#""user" not in value"#, true, false),
+        (r#""groups" in list"#, false, true),
+        (r#""groups" not in list"#, true, false),
+        (r#"value.user == """#, false, true),
+        (r#"value.user != """#, true, false),
+        (r#"value.user != "a""#, true, true),
+        (r#"value.user matches "^a$""#, false, false),
+        (r#"value.user matches ".*""#, false, true),
+        (r#"value.user not matches "^a$""#, true, true),
+        (r#""a" in list.groups"#, false, false),
+        (r#""a" not in list.groups"#, true, true),
+        ("list.groups is empty", true, true),
+        ("list.groups is not empty", false, false),
+        ("value is empty", true, false),
+    ];
+    let signer = Signer::new();
+    let validator = fixed(&signer);
+    for (mut claims, is_present) in
+        [(json!({}), false), (json!({"sub": null, "groups": null}), false), (json!({"sub": "", "groups": []}), true)]
+    {
+        (claims["iss"], claims["aud"], claims["exp"]) = (json!("me"), json!("a"), json!(NOW + 60));
+        let identity = validator.validate_at(&signer.token(&claims), NOW).await.expect("accepted");
+        assert_eq!(identity.variables["value.user"], "");
+        for (selector, absent, empty) in cases {
+            let expected = if is_present { empty } else { absent };
+            assert_eq!(identity.fields.matches(selector), Ok(expected), "{selector} on {claims}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn what_is_wrong_with_a_token_is_told() {
     let (signer, other) = (Signer::new(), Signer::new());
     let validator = fixed(&signer);
