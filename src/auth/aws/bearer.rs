@@ -150,13 +150,21 @@ fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, Strin
     }
 }
 
-/// A form that is one of these.
+/// Decodes a form key or value. Bytes that a form encoder would have escaped are rejected, so that no parser can split the body
+/// differently: `#` ends a URL query, `;` separates pairs for some parsers, and URL parsers drop tabs and newlines.
+fn decode_form_part(part: &str) -> Option<String> {
+    let is_plain = part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~%+@,".contains(&byte));
+    let spaced = is_plain.then(|| part.replace('+', " "))?;
+    percent_encoding::percent_decode_str(&spaced).decode_utf8().ok().map(String::from)
+}
+
+/// Checks that the whole body is one of these forms.
 fn check_form(body: &str, forms: &[Form]) -> Result<(), String> {
-    let pairs: Vec<(String, String)> = reqwest::Url::parse(&format!("http://x/?{body}"))
-        .map_err(|error| error.to_string())?
-        .query_pairs()
-        .map(|(key, value)| (key.into_owned(), value.into_owned()))
-        .collect();
+    let pair = |pair: &str| {
+        let (key, value) = pair.split_once('=')?;
+        Some((decode_form_part(key)?, decode_form_part(value)?))
+    };
+    let pairs: Vec<(String, String)> = body.split('&').map(pair).collect::<Option<_>>().ok_or("it is not a form")?;
     let is = |form: &Form| {
         form.len() == pairs.len()
             && form.iter().all(|(key, wanted)| {

@@ -84,7 +84,14 @@ fn requests_that_would_go_elsewhere_or_ask_something_else_are_refused() {
     ] {
         assert!(parse(bad, json!({}), STS_BODY).starts_with("iam_request_url is invalid: "), "{bad}");
     }
-    for body in ["", "Action=AssumeRole&Version=2011-06-15", "Action=GetCallerIdentity&Version=2011-06-15&x=y"] {
+    for body in [
+        "",
+        "Action=AssumeRole&Version=2011-06-15",
+        "Action=GetCallerIdentity&Version=2011-06-15&x=y",
+        "Action=GetCallerIdentity&Version=2011-06-15#&Action=AssumeRole",
+        "Action=GetCaller\nIdentity&Version=2011-06-15",
+        "Action=GetCallerIdentity&Version=2011-06-15\t",
+    ] {
         let error = parse("https://sts.amazonaws.com/", json!({}), body);
         assert!(error.starts_with("iam_request_body is invalid: "), "{error}");
     }
