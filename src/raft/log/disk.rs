@@ -176,7 +176,6 @@ impl DiskLog {
         rebuild::settle(dir).map_err(|error| RaftError::access(dir, error))?;
         create_dir(dir)?;
         let reserve = Reserve::of(dir);
-        let has_mark = std::fs::metadata(dir.join("end")).is_ok_and(|file| file.len() > 0);
         let newest = newest(dir);
         let db = match open_db(dir) {
             // sled writes a little when it opens, and others may have taken the last byte
@@ -189,11 +188,11 @@ impl DiskLog {
         let path = dir.join("db");
         let file = File::options().write(true).open(&path).map_err(|error| RaftError::access(&path, error))?;
         file.sync_all().map_err(|error| RaftError::access(&path, error))?;
-        if !has_mark && db.contains_key(VOTE).map_err(|error| RaftError::corrupt(&path, error.to_string()))? {
+        let mut mark = Mark::open(&dir.join("end"))?;
+        if mark.was_blank && db.contains_key(VOTE).map_err(|error| RaftError::corrupt(&path, error.to_string()))? {
             let reason = "it is missing or empty, and without it nobody knows whether the last writes are there";
             return Err(RaftError::corrupt(&dir.join("end"), reason));
         }
-        let mut mark = Mark::open(&dir.join("end"))?;
         let journal = open_journal(dir, &db).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => RaftError::corrupt(&dir.join("journal"), error.to_string()),
             _ => RaftError::access(&dir.join("journal"), error),

@@ -15,7 +15,7 @@ use crate::codec::{self, Reader};
 use crate::engine::{LogId, Vote};
 use bytes::{BufMut, Bytes};
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -30,13 +30,15 @@ pub(super) struct Mark {
     pub vote: Option<Vote>,
     /// The vote is not in the database yet.
     pub alone: bool,
+    /// The file was missing, empty or all zeros when it was opened.
+    pub was_blank: bool,
 }
 
 impl Mark {
-    /// Opens or creates the mark. One that cannot be read is reported and written anew: it is only a check.
+    /// Opens or creates the mark. A corrupt mark is an error, because lost writes could not be detected without it.
     pub fn open(path: &Path) -> Result<Mark, RaftError> {
         let access = |error: io::Error| RaftError::access(path, error);
-        let file = File::options()
+        let mut file = File::options()
             .read(true)
             .write(true)
             .create(true)
@@ -44,22 +46,14 @@ impl Mark {
             .mode(0o600)
             .open(path)
             .map_err(access)?;
-        let mut bytes = [0; LEN];
-        let len = file.metadata().map_err(access)?.len();
-        let (mut last, mut vote, mut alone) = (None, None, false);
-        if len > 0 {
-            match file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes)) {
-                Some(found) => (last, vote, alone) = found,
-                None => {
-                    tracing::warn!(
-                        target: "agent.server.raft",
-                        path = %path.display(),
-                        "the end mark of the raft log cannot be read; whether the log is complete cannot be checked",
-                    )
-                }
-            }
-        }
-        Ok(Mark { file, last, vote, alone })
+        let mut bytes = Vec::with_capacity(LEN);
+        file.by_ref().take(LEN as u64).read_to_end(&mut bytes).map_err(access)?;
+        // a crash during the first write can leave zeros
+        let was_blank = bytes.iter().all(|byte| *byte == 0);
+        let content = if was_blank { Some((None, None, false)) } else { bytes.first_chunk().and_then(decode) };
+        let reason = "it cannot be decoded, and without it the loss of acknowledged writes cannot be detected";
+        let (last, vote, alone) = content.ok_or_else(|| RaftError::corrupt(path, reason))?;
+        Ok(Mark { file, last, vote, alone, was_blank })
     }
 
     /// Writes it, without waiting for the disk. The vote is in the database.

@@ -548,8 +548,26 @@ fn truncation_and_a_lost_mark_do_not_stop_the_start() {
     assert_eq!(open(dir.path()).1.last, Some(log_id(1, 3)));
     std::fs::remove_file(dir.path().join("end")).unwrap();
     assert_eq!(open(dir.path()).1.last, Some(log_id(1, 3)));
-    std::fs::write(dir.path().join("end"), [9; 64]).unwrap();
-    assert_eq!(open(dir.path()).1.last, Some(log_id(1, 3)));
+}
+
+#[test]
+fn a_corrupt_mark_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, _) = open(dir.path());
+    log.commit(&[Change::Vote(vote(1)), Change::Append(entries(1, 0..4, 20))], None).unwrap();
+    log.commit(&[Change::Append(entries(1, 4..8, 20))], None).unwrap();
+    let good = std::fs::read(dir.path().join("end")).unwrap();
+    let mut flipped = good.clone();
+    flipped[9] ^= 1;
+    for bad in [&flipped[..], &good[..30], &[0; 64], &[9; 64]] {
+        let copy = crashed(dir.path());
+        std::fs::write(copy.path().join("end"), bad).unwrap();
+        // a failed start must not repair the mark for the next one
+        for _ in 0..2 {
+            let error = refusal(copy.path());
+            assert!(error.contains("end is damaged"), "{bad:?}: {error}");
+        }
+    }
 }
 
 #[test]
@@ -578,7 +596,7 @@ fn a_vote_that_found_no_room_in_the_database_counts() {
     log.commit(&[Change::Append(entries(5, 3..4, 8))], None).unwrap();
     drop(log);
     // nothing stands there alone any more
-    std::fs::write(dir.path().join("end"), [9; 64]).unwrap();
+    mark::Mark::open(&dir.path().join("end")).unwrap().write(None, None).unwrap();
     assert_eq!(open(dir.path()).1.vote, Some(vote(5)));
 }
 
