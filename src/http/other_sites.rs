@@ -17,9 +17,6 @@ use tower::service_fn;
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
-/// What forms send, and browsers let any page send.
-const TYPES_OF_FORMS: [&str; 3] = ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
-
 /// Answers 403 to pages of other websites that would change something, unless `welcome`, the `Access-Control-Allow-Origin` of
 /// the configuration, lets them in.
 pub fn refused(mut inner: impl Inner, route: &'static Route, welcome: Option<HeaderValue>) -> impl Inner {
@@ -69,14 +66,22 @@ fn is_of(origin: &HeaderValue, host: &str) -> bool {
 /// The request has what a browser lets a page of another website send only after it has asked the agent. Passwords of `Basic` are no
 /// such thing: it adds those that it knows.
 fn is_asked_about(headers: &HeaderMap) -> bool {
-    let begins = |name: HeaderName| {
-        let value = headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        value.split([';', ',', ' ']).next().unwrap_or_default().to_ascii_lowercase()
-    };
-    let content_type = begins(header::CONTENT_TYPE);
-    headers.contains_key(&TOKEN)
-        || begins(header::AUTHORIZATION) == "bearer"
-        || (content_type.contains('/') && !TYPES_OF_FORMS.contains(&content_type.as_str()))
+    let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let is_bearer = authorization
+        .and_then(|value| value.split(' ').next())
+        .is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"));
+    headers.contains_key(&TOKEN) || is_bearer || is_json(headers)
+}
+
+/// Whether the request has exactly one `Content-Type`, and that is `application/json`, which always needs a CORS preflight.
+///
+/// This is an allowlist because browsers differ in what they take for a CORS-safelisted type. As in the WHATWG MIME Sniffing
+/// standard, the type ends at the first `;` and is trimmed of spaces and tabs. A comma could start a second type.
+fn is_json(headers: &HeaderMap) -> bool {
+    let mut values = headers.get_all(header::CONTENT_TYPE).iter();
+    let (Some(Ok(value)), None) = (values.next().map(HeaderValue::to_str), values.next()) else { return false };
+    let essence = value.split(';').next().unwrap_or_default().trim_matches([' ', '\t']);
+    !value.contains(',') && essence.eq_ignore_ascii_case("application/json")
 }
 
 #[cfg(test)]
@@ -117,6 +122,12 @@ mod tests {
             (&[("sec-fetch-site", "cross-site"), ("content-type", "multipart/form-data;boundary=x")], true),
             (&[("sec-fetch-site", "cross-site"), ("content-type", "text/plain, application/json")], true),
             (&[("sec-fetch-site", "cross-site"), ("content-type", "")], true),
+            (&[("sec-fetch-site", "cross-site"), ("content-type", "text/plain\t;a=b")], true),
+            (&[("sec-fetch-site", "cross-site"), ("content-type", "\ttext/plain")], true),
+            (&[("sec-fetch-site", "cross-site"), ("content-type", "application/json;a=b,text/plain")], true),
+            (&[("sec-fetch-site", "cross-site"), ("content-type", "application/csp-report")], true),
+            (&[("sec-fetch-site", "cross-site"), ("content-type", "text/ping")], true),
+            (&[("sec-fetch-site", "cross-site"), ("content-type", "Application/JSON\t;a=b")], false),
             // those whom the configuration lets in
             (&[("sec-fetch-site", "cross-site"), ("origin", "https://wiki.example")], false),
             (&[("origin", "https://wiki.example")], false),
