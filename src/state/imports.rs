@@ -7,7 +7,7 @@ use super::key::join;
 use super::radix::Slot;
 use super::tables::{Tables, Writer};
 use super::{Outcome, Snapshot, WatchSet};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use std::sync::Arc;
 use tribune_peering::requests::ImportRequest;
@@ -48,13 +48,21 @@ impl Writer {
     fn replace_service(&mut self, service: &str, instances: &[CheckServiceNode]) -> Result<(), String> {
         let before: Vec<(String, String)> = self.places_of(service);
         let mut kept = BTreeSet::new();
+        // Writing a node touches every service on it, so only the last version of each node is written, and only once.
+        let latest: BTreeMap<_, &Node> =
+            instances.iter().map(|instance| ((&instance.node.node, &instance.node.id), &*instance.node)).collect();
+        let mut written = BTreeSet::new();
         for instance in instances {
             let (node, id) = (&instance.node.node, &instance.service.id);
             if !is_same(&instance.service.service, service) {
                 return Err(format!("an instance of {:?} among those of {service:?}", instance.service.service));
             }
             kept.insert((folded(node).into_owned(), folded(id).into_owned()));
-            self.ensure_node(Node::clone(&instance.node))?;
+            let identity = (node, &instance.node.id);
+            let is_stored = self.tables.node(node).is_some_and(|row| (&row.node, &row.id) == identity);
+            if written.insert(identity) || !is_stored {
+                self.ensure_node(latest[&identity].clone())?;
+            }
             self.ensure_service(node, &instance.service)?;
             let old: Vec<_> = self.tables.checks_of(node, id).map(|check| check.check_id.clone()).collect();
             for check in old {

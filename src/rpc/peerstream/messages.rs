@@ -1,5 +1,6 @@
 //! The messages between peered clusters (`spec/mesh.md` 16.5), and what they carry in the terms of this house.
 
+use super::count;
 use crate::subscribe::messages as wire;
 use prost::{Message, Oneof};
 use std::sync::Arc;
@@ -76,7 +77,18 @@ pub struct Request {
     pub url: String,
     /// Why the resource could not be used.
     #[prost(message, optional, tag = "5")]
-    pub error: Option<Status>,
+    pub error: Option<Rejection>,
+}
+
+/// `google.rpc.Status` without its details, which are skipped: a peer could repeat them millions of times before it authenticates.
+#[derive(Clone, PartialEq, Message)]
+pub struct Rejection {
+    /// The gRPC status code.
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    /// The error message.
+    #[prost(string, tag = "2")]
+    pub message: String,
 }
 
 /// A resource.
@@ -252,9 +264,21 @@ impl Resource {
         }
         let any = response.resource.as_ref().filter(|any| any.url == response.url);
         let bytes = &any.ok_or("the resource is missing or of another type")?.value[..];
+        let not_decoded = |error: count::CountError| {
+            if error != count::CountError::Malformed {
+                tribune_telemetry::limits::PEER_INPUT.exceeded();
+            }
+            error.to_string()
+        };
+        if topic != Topic::Service {
+            count::check_flat(bytes).map_err(not_decoded)?;
+        }
         let read = match topic {
-            Topic::Service => ExportedService::decode(bytes)
-                .map(|service| Resource::Service(service.nodes.into_iter().map(instance).collect())),
+            Topic::Service => {
+                let encoded = count::instances(bytes).map_err(not_decoded)?;
+                let decoded = encoded.into_iter().map(|bytes| wire::CheckServiceNode::decode(bytes).map(instance));
+                decoded.collect::<Result<_, _>>().map(Resource::Service)
+            }
             Topic::Services => Texts::decode(bytes).map(|list| Resource::Services(list.texts)),
             Topic::Addresses => Texts::decode(bytes).map(|list| Resource::Addresses(list.texts)),
             Topic::Roots => TrustBundle::decode(bytes).map(Resource::Roots),

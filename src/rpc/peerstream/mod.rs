@@ -1,6 +1,7 @@
 //! The gRPC service by which peered clusters tell each other of their services (`spec/mesh.md` 16): both its ends. What is said
 //! is for the server to decide.
 
+mod count;
 pub mod messages;
 
 use super::AnyStream;

@@ -3,6 +3,7 @@
 
 use crate::Server;
 use crate::leader::Pace;
+use crate::reads::costly::beside_others;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tribune_rpc::peerstream::messages::{Resource, Response};
 use tribune_state::{Command, MetaFilter, WatchSet};
 use tribune_telemetry::limits;
 use tribune_tls::pem;
+use tribune_types::bounds::REPEATED_BYTES;
 use tribune_types::name::{folded, is_same};
 use tribune_types::service::{CONNECT_PROXY, PROXY_SUFFIX};
 use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService};
@@ -28,6 +30,12 @@ const WRITE: (Duration, u32) = (Duration::from_millis(5), 2000);
 
 /// Most checks of an instance: there is one.
 const CHECKS: usize = 64;
+
+/// Maximum size of the tags that the checks of one service copy from their instances, beyond the first check of each.
+const MAX_COPIED_TAG_BYTES: usize = 4 << 20;
+
+/// Resources above this size are decoded off the runtime threads.
+const INLINE_BYTES: usize = 64 << 10;
 
 /// Most roots and addresses.
 const ENTRIES: usize = 64;
@@ -78,15 +86,24 @@ fn check_domain(name: &str) -> Result<(), String> {
 
 impl Imports {
     /// What is kept of a cluster counts, whatever its last connection was.
-    pub fn new(server: Server, peering: Peering) -> Imports {
-        let none = &mut WatchSet::none();
-        let catalog = server.store().snapshot().of_peer(none, &peering.name);
-        let size = |name: &str| {
-            let (_, rows) = catalog.check_service_nodes(&mut WatchSet::none(), name, &[], &MetaFilter::new());
-            Resource::Service(rows).encode().len()
+    pub async fn new(server: Server, peering: Peering) -> Imports {
+        let catalog = server.store().snapshot().of_peer(&mut WatchSet::none(), &peering.name);
+        let names = catalog.service_names(&mut WatchSet::none()).1;
+        // Each node is stored once, so it counts once, however many instances and services it has.
+        let mut counted = BTreeSet::new();
+        let no_node = Arc::new(Node::default());
+        let mut size = |name: &str| {
+            let (_, mut rows) = catalog.check_service_nodes(&mut WatchSet::none(), name, &[], &MetaFilter::new());
+            for row in rows.iter_mut().filter(|row| !counted.insert(row.node.node.clone())) {
+                row.node = Arc::clone(&no_node);
+            }
+            rows.into_iter().map(|row| Resource::Service(vec![row]).encode().len()).sum::<usize>()
         };
-        let names = catalog.service_names(none).1;
-        let kept = names.iter().map(|name| (folded(name).into_owned(), (size(name), 0))).collect();
+        let mut kept = BTreeMap::new();
+        if !names.is_empty() {
+            let sizes = names.iter().map(|name| (folded(name).into_owned(), (size(name), 0)));
+            beside_others(|| kept.extend(sizes)).await;
+        }
         Imports { server, peering, kept, hasher: RandomState::new(), pace: Pace::new(WRITE.0, WRITE.1) }
     }
 
@@ -97,7 +114,9 @@ impl Imports {
     pub async fn take(&mut self, response: &Response) -> Result<(), String> {
         let bytes = response.resource.as_ref().map_or(&[][..], |any| &any.value);
         let mark = (bytes.len(), self.hasher.hash_one(bytes));
-        match Resource::read(response)? {
+        let read = || Resource::read(response);
+        let resource = if bytes.len() > INLINE_BYTES { beside_others(read).await } else { read() };
+        match resource? {
             Resource::Service(instances) => self.service(&response.id, instances, mark).await,
             Resource::Services(names) => self.services(names).await,
             Resource::Roots(bundle) => self.roots(bundle).await,
@@ -124,7 +143,10 @@ impl Imports {
         let (count, bytes) = others.fold((1, mark.0), |(count, bytes), (_, (size, _))| (count + 1, bytes + size));
         within("services", count, SERVICES)?;
         within("bytes of services", bytes, BYTES)?;
-        let instances = instances.iter().map(|instance| cleaned(name, instance)).collect::<Result<Vec<_>, _>>()?;
+        let instances = instances.into_iter().map(|instance| cleaned(name, &instance));
+        let mut instances = instances.collect::<Result<Vec<_>, _>>()?;
+        within("bytes of tags in checks", instances.iter().map(copied_tag_bytes).sum(), MAX_COPIED_TAG_BYTES)?;
+        deduplicate_nodes(&mut instances);
         let is_gone = instances.is_empty();
         if is_gone && !self.kept.contains_key(&key) {
             return Ok(());
@@ -221,6 +243,34 @@ impl Imports {
     }
 }
 
+/// Returns the memory for the copies of an instance's tags in its second and later checks.
+fn copied_tag_bytes(instance: &CheckServiceNode) -> usize {
+    let tags: usize = instance.service.tags.iter().flatten().map(|tag| size_of::<String>() + tag.len()).sum();
+    tags * instance.checks.len().saturating_sub(1)
+}
+
+/// Leaves each node in the last instance on it, whose version wins, and only its name and ID in the others. The log entry then
+/// contains each node once, and servers of older versions, which write every copy in order, reach the same result.
+fn deduplicate_nodes(instances: &mut [CheckServiceNode]) {
+    let mut references: BTreeMap<String, Arc<Node>> = BTreeMap::new();
+    for instance in instances.iter_mut().rev() {
+        let key = folded(&instance.node.node).into_owned();
+        if let Some(reference) = references.get(&key) {
+            instance.node = Arc::clone(reference);
+        } else {
+            let (node, id) = (instance.node.node.clone(), instance.node.id.clone());
+            references.insert(key, Arc::new(Node { node, id, ..Node::default() }));
+        }
+    }
+}
+
+/// Returns the size of the fields of a node, which responses and snapshots repeat for each instance on it.
+fn node_bytes(node: &Node) -> usize {
+    let pairs = node.meta.iter().chain(&node.tagged_addresses).flatten().map(|(key, value)| key.len() + value.len());
+    let locality = node.locality.iter().map(|locality| locality.region.len() + locality.zone.len());
+    node.node.len() + node.address.len() + node.datacenter.len() + pairs.chain(locality).sum::<usize>()
+}
+
 /// An instance with what another cluster may say of it.
 fn cleaned(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, String> {
     let row = &*from.service;
@@ -231,6 +281,7 @@ fn cleaned(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, S
         return Err(format!("unexpected kind of service {:?}", row.kind));
     }
     check_text("node", &from.node.node)?;
+    within("bytes of a node", node_bytes(&from.node), REPEATED_BYTES)?;
     check_text("service", &row.id)?;
     within("checks of an instance", from.checks.len(), CHECKS)?;
     // an id that is none would be one to the state
@@ -271,6 +322,18 @@ mod tests {
                 ..HealthCheck::default()
             })],
         }
+    }
+
+    #[test]
+    fn a_log_entry_contains_each_node_once() {
+        let on = |name: &str, address: &str| {
+            let node = Node { node: name.into(), address: address.into(), ..Node::default() };
+            CheckServiceNode { node: Arc::new(node), ..instance() }
+        };
+        let mut instances = [on("A", "first"), on("b", "only"), on("a", "last")];
+        deduplicate_nodes(&mut instances);
+        let nodes = instances.each_ref().map(|row| (row.node.node.as_str(), row.node.address.as_str()));
+        assert_eq!(nodes, [("a", ""), ("b", "only"), ("a", "last")]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, interval, sleep, timeout};
 use tribune_peering::{Peering, PeeringState};
 use tribune_rpc::peerstream::Incoming;
-use tribune_rpc::peerstream::messages::{Nothing, Payload, ReplicationMessage, Request, Status, TOPICS, Topic};
+use tribune_rpc::peerstream::messages::{Nothing, Payload, Rejection, ReplicationMessage, Request, TOPICS, Topic};
 use tribune_state::Command;
 
 /// Time between two signs of life.
@@ -113,7 +113,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     async fn run(mut self) -> End {
         let link = self.server.inner.peers.of(&self.peering.id);
-        let mut imports = Imports::new(self.server.clone(), self.peering.clone());
+        let mut imports = Imports::new(self.server.clone(), self.peering.clone()).await;
         loop {
             let message = match timeout(SILENCE, self.incoming.next()).await {
                 Err(_) => return End::Lost("heartbeat timeout".into()),
@@ -130,7 +130,7 @@ impl Reader<'_> {
                         let (peer, resource) = (&self.peering.name, &response.id);
                         tracing::warn!(target: "agent.server.peering", %peer, ?resource, error = %why, "refused what a peer told");
                     }
-                    let error = taken.err().map(|message| Status { code: UNKNOWN, message, details: Vec::new() });
+                    let error = taken.err().map(|message| Rejection { code: UNKNOWN, message });
                     let answer = Request { peer_id: String::new(), nonce: response.nonce, url: response.url, error };
                     if self.answers.send(answer).await.is_err() {
                         return End::Lost("nothing can be sent".into());

@@ -46,6 +46,25 @@ fn names(scene: &Scene, peer: &str) -> Vec<String> {
 }
 
 #[test]
+fn an_import_writes_only_the_last_version_of_a_node() {
+    let mut scene = Scene::new();
+    scene.done(write(peering("east")));
+    let at = |id: &str, address: &str| {
+        let mut row = instance("n", NodeService { id: id.into(), ..service("web") });
+        Arc::make_mut(&mut row.node).address = address.into();
+        row
+    };
+    let mut stored = || {
+        scene.done(import("web", vec![at("a", "127.0.0.1"), at("b", "127.0.0.2")]));
+        let catalog = scene.store.snapshot().of_peer(&mut WatchSet::none(), "east");
+        catalog.tables().node("n").map(|node| (node.address.clone(), node.modify_index)).expect("the node")
+    };
+    let first = stored();
+    assert_eq!(first.0, "127.0.0.2");
+    assert_eq!(stored(), first, "the same import does not write the node again");
+}
+
+#[test]
 fn a_token_is_good_for_one_use_and_the_last_one_counts() {
     let mut scene = Scene::new();
     scene.done(write(peering("east")));
