@@ -11,7 +11,7 @@ const MAX_REPEAT: u32 = 1000;
 /// Longest pattern, bytes.
 pub const MAX_BYTES: usize = 4 << 10;
 /// Most memory of a compiled pattern, and most of what it remembers while it runs, bytes. It bounds the time of both, too.
-const MAX_COMPILED: usize = 256 << 10;
+pub const MAX_COMPILED: usize = 256 << 10;
 
 /// Compiles a Go pattern; the error is Go's text (`error parsing regexp: ...`). Everything that takes a pattern from others gets
 /// it from here, and so within bounds.
@@ -44,6 +44,18 @@ pub fn compile_whole(pattern: &str, ignore_case: bool) -> Result<Regex, String> 
     // by itself first: between brackets `a)|(b` would be a pattern
     compile(pattern)?;
     compile(&format!("{}^(?:{pattern})$", if ignore_case { "(?i)" } else { "" }))
+}
+
+/// Returns an upper bound of the compiled size of a pattern, at most four times too large and at least 4 KiB. A pattern that does
+/// not compile counts as [`MAX_COMPILED`]. The `regex` crate reports no size, so this tries increasing limits.
+pub fn compiled_size(pattern: &str) -> usize {
+    if pattern.len() > MAX_BYTES {
+        return MAX_COMPILED;
+    }
+    let Ok(translated) = (Translator { pattern, at: 0, out: String::new() }).run() else { return MAX_COMPILED };
+    let anchored = format!("^(?:{translated})$");
+    let fits = |limit: &usize| RegexBuilder::new(&anchored).size_limit(*limit).build().is_ok();
+    [MAX_COMPILED / 64, MAX_COMPILED / 16, MAX_COMPILED / 4].into_iter().find(fits).unwrap_or(MAX_COMPILED)
 }
 
 /// The text is a class like `\pL`. Nothing is compiled to find out.

@@ -14,6 +14,7 @@ use tribune_mesh::{ConfigEntry, Kind};
 use tribune_rpc::method::{
     ConfigEntryApply, ConfigEntryDelete, ConfigEntryGet, ConfigEntryList, ConfigEntryResolvedExports,
 };
+use tribune_server::{beside_others, check_entry_write};
 use tribune_types::mesh::{ConfigEntryQuery, ResolvedExports};
 use tribune_types::requests::DcRequest;
 use tribune_types::{Error, Result, go_quote};
@@ -37,15 +38,38 @@ fn request(call: &Call<'_>, mut entry: ConfigEntry, ops: [ConfigEntryOp; 2]) -> 
         entry.set_indexes(0, index);
     }
     let op = ops[usize::from(index.is_some())];
-    let request = ConfigEntryRequest { op, datacenter: call.datacenter(), entry, token: call.token() };
+    let request =
+        ConfigEntryRequest { op, datacenter: call.datacenter(), entry, token: call.token(), checked_at: None };
     Ok((request, index.is_some()))
+}
+
+/// Bodies above this size are authorized before they are converted to an entry. The leader authorizes every write again.
+const LARGE_BODY_BYTES: usize = 16 << 10;
+
+/// Checks that the caller may write an entry of this kind and name. The policies of the primary datacenter decide, and they can be
+/// scoped to it, so agents in other datacenters leave the decision to its leader.
+async fn authorize(call: &Call<'_>, entry: &ConfigEntry) -> Result<()> {
+    let config = call.config();
+    let is_local = |datacenter: &str| datacenter.is_empty() || datacenter == config.datacenter;
+    if !is_local(&config.primary_datacenter) || !is_local(&call.datacenter()) {
+        return Ok(());
+    }
+    check_entry_write(&call.authorizer().await?, entry)
 }
 
 async fn write(call: &mut Call<'_>) -> Result<Answer> {
     let body = call.bytes(BODY_LIMIT).await?;
-    let raw: Result<Map<String, Value>, String> = decode(&body, &FieldType::AnyMap).map_err(noted);
-    let entry = raw.and_then(|raw| ConfigEntry::read(Value::Object(raw)));
-    let entry = entry.map_err(|why| Error::bad_request(format!("Request decoding failed: {why}")))?;
+    let invalid = |why: String| Error::bad_request(format!("Request decoding failed: {why}"));
+    let raw: Map<String, Value> = decode(&body, &FieldType::AnyMap).map_err(noted).map_err(invalid)?;
+    let entry = if body.len() > LARGE_BODY_BYTES {
+        let is_identity = |key: &str| key.eq_ignore_ascii_case("kind") || key.eq_ignore_ascii_case("name");
+        let identity = raw.iter().filter(|(key, _)| is_identity(key)).map(|(key, value)| (key.clone(), value.clone()));
+        authorize(call, &ConfigEntry::read(Value::Object(identity.collect())).map_err(invalid)?).await?;
+        beside_others(|| ConfigEntry::read(Value::Object(raw))).await
+    } else {
+        ConfigEntry::read(Value::Object(raw))
+    };
+    let entry = entry.map_err(invalid)?;
     let (request, _) = request(call, entry, [ConfigEntryOp::Upsert, ConfigEntryOp::UpsertCas])?;
     let done = call.agent.call::<ConfigEntryApply>(request).await?;
     call.json(&done)

@@ -65,7 +65,7 @@ fn check_edition(intention: &Intention) -> Result<()> {
 async fn apply(call: &Call<'_>, op: IntentionOp, intention: Intention) -> Result<String> {
     let intention = Some(intention);
     let request =
-        IntentionRequest { datacenter: call.datacenter(), op, intention, mutation: None, token: call.token() };
+        IntentionRequest { datacenter: call.datacenter(), op, intention, token: call.token(), ..Default::default() };
     call.agent.call::<IntentionApply>(request).await
 }
 

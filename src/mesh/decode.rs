@@ -8,6 +8,12 @@ use serde_json::{Map, Number, Value};
 use tribune_types::validate::error_list;
 use tribune_types::{GoDuration, Timestamp, go_quote};
 
+/// Maximum number of unknown keys, and of invalid values, that one error lists.
+const MAX_REPORTED: usize = 100;
+
+/// Maximum number of characters of a map key in an error. The path of every value below the key repeats it.
+const MAX_KEY_CHARS: usize = 256;
+
 /// What does not fit.
 #[derive(Default)]
 struct Report {
@@ -79,6 +85,7 @@ impl Report {
         };
         match fitted {
             Ok(fitted) => fitted,
+            Err(_) if self.wrong.len() >= MAX_REPORTED => Value::Null,
             Err(Wrong::Type(wanted)) => {
                 let (found, shown) = (type_name(&value), shown(&value));
                 let text = format!("expected type '{wanted}', got unconvertible type '{found}', value: '{shown}'");
@@ -121,7 +128,7 @@ impl Report {
             other => return self.no_map(&other, path),
         };
         let fitted = fields.into_iter().map(|(key, value)| {
-            let value = self.value(value, item, &format!("{path}[{key}]"));
+            let value = self.value(value, item, &format!("{path}[{key:.MAX_KEY_CHARS$}]"));
             (key, value)
         });
         Value::Object(fitted.collect())
@@ -141,6 +148,7 @@ impl Report {
                     fitted.insert(field.name.to_owned(), self.value(value, field.shape, &inner));
                 }
                 Some(_) => {}
+                None if self.unknown.len() >= MAX_REPORTED => {}
                 None => self.unknown.push(inner),
             }
         }
@@ -152,7 +160,9 @@ impl Report {
             Value::Array(_) => "slice",
             other => type_name(other),
         };
-        self.wrong.push(format!("'{path}' expected a map, got '{found}'"));
+        if self.wrong.len() < MAX_REPORTED {
+            self.wrong.push(format!("'{path}' expected a map, got '{found}'"));
+        }
         Value::Null
     }
 }

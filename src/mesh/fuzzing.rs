@@ -19,5 +19,7 @@ pub fn entry(data: &[u8]) {
         assert_eq!(again.entry, entry, "an entry changes on its way");
     }
     let none: Vec<Arc<ConfigEntry>> = Vec::new();
-    let _ = graph::check(&none, entry.kind(), entry.name(), Some(Arc::new(entry.clone())));
+    let written = Some(Arc::new(entry.clone()));
+    let after = crate::set::Proposed { entries: &none, kind: entry.kind(), name: entry.name(), entry: written };
+    let _ = graph::check(&after, graph::Limits::Write);
 }

@@ -1,15 +1,17 @@
 //! Whether entries still fit together after a change: every chain that it may touch is compiled as it would be then
-//! (`spec/mesh.md` 1). Asked by the state machine, so that no order of writes leaves entries that contradict each other.
+//! (`spec/mesh.md` 1). The leader runs the check before it proposes a write. The state machine runs it only for log entries
+//! of older versions, and when the entries changed between the check and the write.
 
-use crate::chain::{Chain, Request, compile};
+use crate::budget::Exceeded;
+use crate::chain::{Budget, Chain, Request, compile_within};
 use crate::entries::parts::{WILDCARD, all, is_http, refuse};
 use crate::entries::whole::MESH;
 use crate::entries::*;
 use crate::set::{Entries, Proposed, related_services};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use tribune_types::go_quote;
-use tribune_types::name::is_same;
+use tribune_types::name::{folded, is_same};
 use tribune_types::service::PERMISSIVE;
 
 /// Chains are compiled for some datacenter; which one it is makes no difference here.
@@ -18,36 +20,71 @@ const DATACENTER: &str = "dc1";
 /// Kinds that make a chain of their own.
 const CHAINS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
-/// Refuses a change after which entries contradict each other. `entry` is none when the one of this kind and name goes away.
+/// Maximum total size of the chains that one write compiles. It does not apply to `proxy-defaults`, which affects every chain.
+const MAX_AFFECTED_BYTES: usize = 1 << 30;
+
+/// Selects the budget of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limits {
+    /// The limits for new writes.
+    Write,
+    /// Accepts what versions without a budget accepted, for their log entries.
+    Replay,
+}
+
+/// Compiles the structure of chains and adds up their sizes.
+struct Chains {
+    limits: Limits,
+    bytes: Cell<usize>,
+}
+
+impl Chains {
+    fn compile(&self, entries: &dyn Entries, service: &str) -> Result<Chain, String> {
+        let (service, datacenter) = (service.to_owned(), DATACENTER.to_owned());
+        let mut budget = if self.limits == Limits::Write { Budget::WRITE } else { Budget::REPLAY };
+        let chain = compile_within(entries, &Request { service, datacenter, ..Request::default() }, &mut budget);
+        self.bytes.set(self.bytes.get().saturating_add(budget.node_bytes()));
+        chain
+    }
+}
+
+/// What gateways and intentions need to know about a chain.
+struct Summary {
+    protocol: String,
+    /// It has no router or splitter.
+    is_plain: bool,
+}
+
+/// Refuses a change after which entries contradict each other. `after.entry` is none when the one of this kind and name goes away.
 ///
 /// # Errors
 /// The reference's words.
-pub fn check(entries: &dyn Entries, kind: Kind, name: &str, entry: Option<Arc<ConfigEntry>>) -> Result<(), String> {
-    let after = Proposed { entries, kind, name, entry };
+pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
+    let Proposed { entries, kind, name, .. } = *after;
     match after.entry.as_deref() {
-        Some(entry) => check_new(&after, entry)?,
-        None => check_gone(&after)?,
+        Some(entry) => check_new(after, entry)?,
+        None => check_gone(after)?,
     }
-    let affected = Affected::of(&after);
+    let chains = Chains { limits, bytes: Cell::new(0) };
+    let affected = Affected::of(after);
     let is_written = |service: &str| after.entry.is_some() && CHAINS.contains(&kind) && is_same(service, name);
     let mut compiled = BTreeMap::new();
     for service in affected.services() {
-        let chain = match compile_for(&after, &service) {
+        if limits == Limits::Write && kind != Kind::ProxyDefaults && chains.bytes.get() > MAX_AFFECTED_BYTES {
+            return Err(Exceeded::AffectedChains.into());
+        }
+        let chain = match chains.compile(after, &service) {
             Ok(chain) => chain,
             // who changes something else is not to blame for a chain that was broken before
-            Err(_) if !is_written(&service) && compile_for(entries, &service).is_err() => continue,
+            Err(_) if !is_written(&service) && chains.compile(entries, &service).is_err() => continue,
             Err(why) => return Err(why),
         };
-        check_export(&after, &chain)?;
-        compiled.insert(service, chain);
+        check_export(after, &chain, &chains)?;
+        let is_plain = chain.start_node.starts_with("resolver:");
+        compiled.insert(service, Summary { protocol: chain.protocol, is_plain });
     }
     affected.ingress.iter().try_for_each(|gateway| affected.check_ingress(gateway, &compiled))?;
     affected.intentions.iter().try_for_each(|intentions| check_protocol(intentions, &compiled))
-}
-
-fn compile_for(entries: &dyn Entries, service: &str) -> Result<Chain, String> {
-    let (service, datacenter) = (service.to_owned(), DATACENTER.to_owned());
-    compile(entries, &Request { service, datacenter, ..Request::default() })
 }
 
 /// What the change of one entry asks of single others.
@@ -190,13 +227,12 @@ impl Affected {
         self.chains.iter().chain(behind).chain(called).cloned().collect()
     }
 
-    fn check_ingress(&self, gateway: &IngressGateway, chains: &BTreeMap<String, Chain>) -> Result<(), String> {
+    fn check_ingress(&self, gateway: &IngressGateway, chains: &BTreeMap<String, Summary>) -> Result<(), String> {
         for listener in &gateway.listeners {
             for service in &listener.services {
                 let Some(chain) = chains.get(&service.name) else { continue };
                 // requests without a protocol can go through where nothing looks into them
-                let is_plain = chain.start_node.starts_with("resolver:");
-                let passes = !self.strict && listener.protocol == "tcp" && is_plain;
+                let passes = !self.strict && listener.protocol == "tcp" && chain.is_plain;
                 if chain.protocol != listener.protocol && !passes {
                     return refuse(format!(
                         "service {} has protocol {}, which does not match defined listener protocol {}",
@@ -216,7 +252,7 @@ fn of_kind<T: Clone>(entries: &dyn Entries, kind: Kind, typed: fn(&ConfigEntry) 
 }
 
 /// Only requests of HTTP can be decided about one by one.
-fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Chain>) -> Result<(), String> {
+fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Summary>) -> Result<(), String> {
     match chains.get(&intentions.name) {
         Some(chain) if !is_http(&chain.protocol) => refuse(format!(
             "service {} has protocol {}, which is incompatible with L7 intentions permissions",
@@ -236,7 +272,7 @@ fn is_exported(entries: &dyn Entries, service: &str) -> bool {
 }
 
 /// What peers may use stays in this cluster, and connections that nobody looks into go where they went.
-fn check_export(after: &Proposed<'_>, chain: &Chain) -> Result<(), String> {
+fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<(), String> {
     let service = &chain.service_name;
     if !is_exported(after, service) {
         return Ok(());
@@ -245,7 +281,8 @@ fn check_export(after: &Proposed<'_>, chain: &Chain) -> Result<(), String> {
     if is_http(&chain.protocol) {
         return Ok(());
     }
-    let before = compile_for(after.entries, service)
+    let before = chains
+        .compile(after.entries, service)
         .map_err(|why| format!("error compiling current discovery chain for {}: {why}", go_quote(service)))?;
     let known: BTreeSet<[&str; 3]> = own_targets(&before).map(|(_, identity)| identity).collect();
     match own_targets(chain).find(|(_, identity)| !known.contains(identity)) {
@@ -272,7 +309,7 @@ fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), String>
     let contains = |what: &str| refuse(format!("peer exported service {} contains {what}", go_quote(service)));
     let (mut seen, mut todo) = (BTreeSet::new(), vec![service.to_owned()]);
     while let Some(name) = todo.pop() {
-        if !seen.insert(name.clone()) {
+        if !seen.insert(folded(&name).into_owned()) {
             continue;
         }
         for entry in CHAINS.iter().filter_map(|kind| entries.named(*kind, &name)) {

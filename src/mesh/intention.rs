@@ -131,6 +131,9 @@ pub struct IntentionRequest {
     pub intention: Option<Intention>,
     /// What is done, in the log.
     pub mutation: Option<Mutation>,
+    /// In the log: the index of the config entries against which the leader checked this change. Ignored in requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_at: Option<tribune_types::Index>,
     /// Secret of the caller.
     #[debug("{}", hidden(token))]
     pub token: String,

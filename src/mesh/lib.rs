@@ -11,6 +11,7 @@
 //! | `shape`, `decode` | the tables that entries are made of, and the reading of what people write by them |
 //! | `set` | where entries are read from: any set of them, also one with a change that is yet to come |
 //! | `api_gateways` | which routes are bound to which ports of API gateways, and what is said of that |
+//! | `budget` | limits on what an entry expands to: regular expressions, repeated fields, discovery chains |
 //! | `chain` | where requests for a service go, compiled from a set |
 //! | `graph` | whether entries still fit together after a change |
 //! | `gateways` | which services are behind a gateway |
@@ -21,6 +22,7 @@
 //! | `proxy_state` | what a proxy is told: identity, listeners, rules, routes, clusters |
 
 pub mod api_gateways;
+pub mod budget;
 pub mod chain;
 mod decode;
 pub mod entries;

@@ -1,9 +1,11 @@
 //! What entries say about a proxy or a service, in one piece, and its merging into a registration (`spec/mesh.md` 3).
 
-use crate::entries::defaults::{Destination, UpstreamSettings};
+use crate::budget::{Exceeded, MAX_REPEATED_BYTES};
+use crate::entries::defaults::{Destination, GLOBAL, UpstreamSettings};
 use crate::entries::parts::{AccessLogs, EnvoyExtension, Meta, WILDCARD};
+use crate::entries::{Kind, ProxyDefaults, ServiceDefaults};
 use crate::set::{Entries, proxy_defaults, service_defaults};
-use crate::shape::records;
+use crate::shape::{Shaped, records};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +90,43 @@ fn put_gateway(settings: &mut Settings, gateway: &MeshGateway) {
     }
 }
 
+/// Checks the size of the settings that [`resolve`] copies for each upstream.
+///
+/// # Errors
+/// The copies exceed [`MAX_REPEATED_BYTES`].
+pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Result<(), Exceeded> {
+    let (global, own) =
+        (entries.named(Kind::ProxyDefaults, GLOBAL), entries.named(Kind::ServiceDefaults, &request.name));
+    let (global, own) = (global.as_deref().and_then(ProxyDefaults::of), own.as_deref().and_then(ServiceDefaults::of));
+    let upstreams = own.and_then(|own| own.upstream_config.as_ref());
+    let global_bytes = |global: &ProxyDefaults| {
+        let gateway = global.config.get("mesh_gateway").map_or(0, Shaped::heap_bytes);
+        global.protocol().len() + global.mesh_gateway.heap_bytes() + gateway
+    };
+    let shared = global.map_or(0, global_bytes)
+        + own.map_or(0, |own| own.mesh_gateway.heap_bytes())
+        + upstreams.map_or(0, |upstreams| upstreams.defaults.heap_bytes())
+        + request.mesh_gateway.heap_bytes();
+    let used = request.used();
+    let overridden = upstreams.iter().flat_map(|upstreams| &upstreams.overrides).map(|upstream| &upstream.name);
+    let names = used.iter().map(|upstream| &upstream.service_name.name).chain(overridden);
+    let bytes = names.map(|name| shared + own_protocol(entries, name).len());
+    let mut totals = bytes.scan(0, |total, bytes| {
+        *total += bytes;
+        Some(*total)
+    });
+    match totals.any(|total| total > MAX_REPEATED_BYTES) {
+        true => Err(Exceeded::Repeated("the default settings for each upstream")),
+        false => Ok(()),
+    }
+}
+
+/// Returns the protocol in the `service-defaults` of a service, or an empty string.
+fn own_protocol(entries: &dyn Entries, service: &str) -> String {
+    let stored = entries.named(Kind::ServiceDefaults, service);
+    stored.as_deref().and_then(ServiceDefaults::of).map(|own| own.protocol.clone()).unwrap_or_default()
+}
+
 /// What entries say about a proxy or a service, and whether there are any that do.
 pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (ServiceConfig, bool) {
     let (proxies, service) = (proxy_defaults(entries), service_defaults(entries, &request.name));
@@ -167,8 +206,10 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
     if defaults.is_some() || !all_others.is_empty() {
         found.insert(PeeredServiceName::of(WILDCARD, ""), all_others.clone());
     }
-    let overridden = upstreams.overrides.iter().map(|upstream| PeeredServiceName::of(&upstream.name, &upstream.peer));
-    let wanted: BTreeSet<PeeredServiceName> = used.into_iter().chain(overridden).collect();
+    // In reverse, so that the first override of an upstream wins.
+    let overrides: BTreeMap<PeeredServiceName, &UpstreamSettings> =
+        upstreams.overrides.iter().rev().map(|own| (PeeredServiceName::of(&own.name, &own.peer), own)).collect();
+    let wanted: BTreeSet<PeeredServiceName> = used.into_iter().chain(overrides.keys().cloned()).collect();
     for upstream in wanted {
         let mut settings = Settings::new();
         if !protocol.is_empty() {
@@ -176,17 +217,16 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
         }
         settings.extend(all_others.clone());
         // a peer's service has its defaults elsewhere
-        let own = service_defaults(entries, &upstream.service_name.name).filter(|_| upstream.peer.is_empty());
-        if let Some(own) = own.filter(|own| !own.protocol.is_empty()) {
-            settings.insert("protocol".into(), own.protocol.into());
+        let own = upstream.peer.is_empty().then(|| own_protocol(entries, &upstream.service_name.name));
+        if let Some(own) = own.filter(|own| !own.is_empty()) {
+            settings.insert("protocol".into(), own.into());
         }
         put_gateway(&mut settings, &config.mesh_gateway);
         if let Some(defaults) = &defaults {
             defaults.put_over(&mut settings);
         }
         put_gateway(&mut settings, &request.mesh_gateway);
-        let is_meant = |other: &&UpstreamSettings| PeeredServiceName::of(&other.name, &other.peer) == upstream;
-        if let Some(own) = upstreams.overrides.iter().find(is_meant) {
+        if let Some(own) = overrides.get(&upstream) {
             own.put_over(&mut settings);
         }
         if !settings.is_empty() {

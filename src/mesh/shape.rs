@@ -69,6 +69,41 @@ pub trait Shaped {
     fn overfull(&self) -> Option<&'static str> {
         None
     }
+    /// Estimates the heap memory that a clone allocates.
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+/// Estimates the heap memory of a map. A B-tree allocates its slots eleven at a time.
+fn map_bytes<'a, T: Shaped + 'a>(pairs: impl ExactSizeIterator<Item = (&'a String, &'a T)>) -> usize {
+    let slots = pairs.len().next_multiple_of(11) * size_of::<(String, T)>();
+    slots + pairs.map(|(key, value)| key.len() + value.heap_bytes()).sum::<usize>()
+}
+
+impl Shaped for String {
+    const SHAPE: Shape = Shape::Text;
+    fn is_empty(&self) -> bool {
+        String::is_empty(self)
+    }
+    fn heap_bytes(&self) -> usize {
+        self.len()
+    }
+}
+
+impl Shaped for Value {
+    const SHAPE: Shape = Shape::Any;
+    fn is_empty(&self) -> bool {
+        self.is_null()
+    }
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Value::String(string) => string.len(),
+            Value::Array(values) => values.heap_bytes(),
+            Value::Object(fields) => map_bytes(fields.iter()),
+            _ => 0,
+        }
+    }
 }
 
 /// A type with the rows of a table.
@@ -93,7 +128,6 @@ macro_rules! shaped {
 }
 
 shaped! {
-    String = Shape::Text, String::is_empty;
     bool = Shape::Bool, |on| !on;
     i64 = Shape::Int, |number| *number == 0;
     u32 = Shape::Uint(u32::MAX as u64), |number| *number == 0;
@@ -101,7 +135,6 @@ shaped! {
     GoDuration = Shape::Duration, GoDuration::is_zero;
     Timestamp = Shape::Time, Timestamp::is_zero;
     Blob = Shape::Bytes, Blob::is_empty;
-    Value = Shape::Any, Value::is_null;
 }
 
 impl<T: Shaped> Shaped for Option<T> {
@@ -112,6 +145,9 @@ impl<T: Shaped> Shaped for Option<T> {
     fn overfull(&self) -> Option<&'static str> {
         self.as_ref().and_then(T::overfull)
     }
+    fn heap_bytes(&self) -> usize {
+        self.as_ref().map_or(0, T::heap_bytes)
+    }
 }
 
 impl<T: Shaped> Shaped for Box<T> {
@@ -121,6 +157,9 @@ impl<T: Shaped> Shaped for Box<T> {
     }
     fn overfull(&self) -> Option<&'static str> {
         T::overfull(self)
+    }
+    fn heap_bytes(&self) -> usize {
+        size_of::<T>() + T::heap_bytes(self)
     }
 }
 
@@ -133,6 +172,9 @@ impl<T: Shaped> Shaped for Vec<T> {
     fn overfull(&self) -> Option<&'static str> {
         if self.len() > PARTS { Some("") } else { self.iter().find_map(T::overfull) }
     }
+    fn heap_bytes(&self) -> usize {
+        self.iter().map(|item| size_of::<T>() + item.heap_bytes()).sum()
+    }
 }
 
 impl<T: Shaped> Shaped for BTreeMap<String, T> {
@@ -143,6 +185,9 @@ impl<T: Shaped> Shaped for BTreeMap<String, T> {
     }
     fn overfull(&self) -> Option<&'static str> {
         if self.len() > PARTS { Some("") } else { self.values().find_map(T::overfull) }
+    }
+    fn heap_bytes(&self) -> usize {
+        map_bytes(self.iter())
     }
 }
 
@@ -184,6 +229,9 @@ macro_rules! records {
                     return Some(if key.is_empty() { $key } else { key });
                 })*
                 None
+            }
+            fn heap_bytes(&self) -> usize {
+                0 $(+ $crate::shape::Shaped::heap_bytes(&self.$field))*
             }
         }
 
@@ -253,9 +301,6 @@ shapes! {
         "OutboundListenerPort" => "outbound_listener_port": i64;
         "DialedDirectly" => "dialed_directly": bool;
     }
-    MeshGateway {
-        "Mode" => "mode": String;
-    }
     ServiceName {
         "Name" => "name": String;
     }
@@ -273,6 +318,13 @@ shapes! {
         "LocalPathPort" => "local_path_port": i64;
         "Protocol" => "protocol": String;
         "ParsedFromCheck" => "parsed_from_check": bool;
+    }
+}
+
+impl Shaped for MeshGateway {
+    const SHAPE: Shape = Shape::Object(&[Field { name: "Mode", alias: "mode", shape: &Shape::Text }]);
+    fn heap_bytes(&self) -> usize {
+        self.mode.len()
     }
 }
 

@@ -48,12 +48,14 @@ pub struct ConfigEntryRequest {
     /// Secret of the caller.
     #[debug("{}", hidden(token))]
     pub token: String,
+    /// In the log: the index of the config entries against which the leader checked this change. Ignored in requests.
+    pub checked_at: Option<tribune_types::Index>,
 }
 
 impl ConfigEntryRequest {
     /// For the log: who asked is settled by then.
     pub fn new(op: ConfigEntryOp, entry: ConfigEntry) -> ConfigEntryRequest {
-        ConfigEntryRequest { op, datacenter: String::new(), entry, token: String::new() }
+        ConfigEntryRequest { op, datacenter: String::new(), entry, token: String::new(), checked_at: None }
     }
 }
 
@@ -264,7 +266,11 @@ impl Packed for ConfigEntryRequest {
     fn pack(&self) -> Result<Vec<u8>> {
         let mut out = Out::default();
         out.put(self.entry.kind().name())?;
-        out.map(4);
+        out.map(4 + u16::from(self.checked_at.is_some()));
+        if let Some(index) = self.checked_at {
+            out.put("CheckedAt")?;
+            out.put(&index)?;
+        }
         out.put("Datacenter")?;
         out.put(&self.datacenter)?;
         out.put("Entry")?;
@@ -282,6 +288,7 @@ impl Packed for ConfigEntryRequest {
         let mut request = ConfigEntryRequest::new(ConfigEntryOp::Nothing, kind.empty());
         for (name, value) in input.fields()? {
             match name.as_str() {
+                "CheckedAt" => request.checked_at = msgpack::from_slice(value)?,
                 "Datacenter" => request.datacenter = msgpack::from_slice(value)?,
                 "Entry" => request.entry = In(value).entry(kind)?,
                 "Op" => request.op = msgpack::from_slice(value)?,

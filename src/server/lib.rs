@@ -28,10 +28,11 @@ pub use endpoints::overview::overview;
 pub use membership::detour::ThroughGateways;
 pub use membership::gossip::{Gossip, GossipMembers};
 pub use membership::members::{Member, Members, ServerDetails, StaticMembers};
+pub use mesh::check_entry_write;
 pub use peering::REFUSED_TOKEN;
 pub use port::audit;
 pub use port::limits::{Mode, RequestLimits};
-pub use reads::costly::with_filter;
+pub use reads::costly::{beside_others, with_filter};
 pub use reads::{AnyRead, Body, SingleFlight, Standing, any_read};
 pub use routing::router::{RemoteServer, Router};
 pub use tribune_gossip::MemberStatus;
@@ -100,6 +101,8 @@ struct Inner {
     peers: peering::Links,
     /// How many certificates were signed of late.
     ca_pace: ca::Pace,
+    /// Held from the check of a config entry or intention write until it is applied.
+    entry_writes: Arc<tokio::sync::Mutex<()>>,
     /// Asks for a new start of the leader duties.
     restart: tokio::sync::Notify,
     tasks: parking_lot::Mutex<Vec<AbortHandle>>,
@@ -155,6 +158,7 @@ impl Server {
                     validators: acl::Validators::default(),
                     peers: peering::Links::default(),
                     ca_pace: ca::Pace::default(),
+                    entry_writes: Arc::default(),
                     restart: tokio::sync::Notify::new(),
                     tasks: parking_lot::Mutex::default(),
                     started: Instant::now(),
@@ -244,7 +248,11 @@ impl Server {
     /// Sends a command through raft; `prefix` comes in front of every refusal (`spec/http-api.md` 1.3).
     async fn apply(&self, mut command: Command, prefix: &str) -> Result<Outcome> {
         command.stamp(Timestamp::now().to_second());
-        match self.raft().propose(command).await {
+        let proposal: BoxFuture<'_, Result<Outcome>> = match command {
+            Command::ConfigEntry(_) | Command::Intention(_) => Box::pin(mesh::propose_checked(self, command)),
+            _ => self.raft().propose(command),
+        };
+        match proposal.await {
             Ok(Outcome::Error(error)) => Err(error.prefixed(prefix)),
             Ok(outcome) => Ok(outcome),
             Err(error) => Err(error.prefixed(prefix)),

@@ -1,5 +1,8 @@
-//! Config entries of the mesh (`spec/mesh.md` 1, 2). What they may say is decided before they come here; whether they fit
-//! together is decided here, because only the order of the log tells what is there.
+//! Config entries of the mesh (`spec/mesh.md` 1, 2).
+//!
+//! The graph check can cost far more than the entry's size, so the leader runs it ([`Snapshot::precheck`]) and records in the
+//! command which version of the entries it checked. The state machine repeats the check only if the entries have changed since,
+//! which takes a change of leader, or if the command comes from a version that did not check on the leader.
 
 use super::index::Table;
 use super::key::{Key, join, lower};
@@ -9,12 +12,14 @@ use super::tables::{Rows, Tables, Writer};
 use super::virtual_ips::names_a_service;
 use super::watch::Space;
 use super::ways_out::linked;
-use super::{Outcome, Snapshot, WatchSet};
+use super::{Command, Outcome, Snapshot, WatchSet};
 use std::cell::RefCell;
 use std::sync::Arc;
+use tribune_mesh::graph::Limits;
+use tribune_mesh::set::Proposed;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
-use tribune_mesh::{ConfigEntry, Entries, Kind, gateways, graph, set};
-use tribune_types::Index;
+use tribune_mesh::{ConfigEntry, Entries, Kind, budget, gateways, graph, set};
+use tribune_types::{Error, Index};
 
 /// The tables of config entries.
 #[derive(Clone, Default)]
@@ -43,38 +48,101 @@ impl Entries for Tables {
     }
 }
 
-impl Writer {
-    /// Applies a change of one entry.
-    pub fn apply_config_entry(&mut self, request: &ConfigEntryRequest) -> Result<Outcome, String> {
+/// The effect of a command on the config entries.
+pub enum Change {
+    /// Stores this entry.
+    Set(ConfigEntry),
+    /// Removes the entry of this kind and name, if there is one.
+    Delete(Kind, String),
+}
+
+impl Tables {
+    /// Returns the effect of a request, or `None` if its check-and-set index does not match.
+    fn entry_change(&self, request: &ConfigEntryRequest) -> Option<Change> {
         let entry = &request.entry;
-        let (kind, name) = (entry.kind(), entry.name());
-        let stored = self.tables.named(kind, name);
+        let stored = self.named(entry.kind(), entry.name());
         let index = stored.as_ref().map(|stored| stored.modify_index());
         match request.op {
             ConfigEntryOp::UpsertCas | ConfigEntryOp::UpsertWithStatusCas
                 if !cas_matches(index, entry.modify_index()) =>
             {
-                return Ok(Outcome::Bool(false));
+                None
             }
-            ConfigEntryOp::DeleteCas if index != Some(entry.modify_index()) => return Ok(Outcome::Bool(false)),
-            ConfigEntryOp::Delete | ConfigEntryOp::DeleteCas => self.delete_config_entry(kind, name)?,
+            ConfigEntryOp::DeleteCas if index != Some(entry.modify_index()) => None,
+            ConfigEntryOp::Delete | ConfigEntryOp::DeleteCas => Some(Change::Delete(entry.kind(), entry.name().into())),
             ConfigEntryOp::Nothing | ConfigEntryOp::Upsert | ConfigEntryOp::UpsertCas => {
                 let mut entry = entry.clone();
                 entry.keep_status(stored.as_deref());
-                self.set_config_entry(entry)?;
+                Some(Change::Set(entry))
             }
-            ConfigEntryOp::UpsertWithStatusCas => self.set_config_entry(entry.clone())?,
+            ConfigEntryOp::UpsertWithStatusCas => Some(Change::Set(entry.clone())),
         }
+    }
+
+    /// Runs the graph check for a change.
+    fn check_change(&self, change: &Change, limits: Limits) -> Result<(), Error> {
+        let (kind, name, entry) = match change {
+            Change::Set(entry) => (entry.kind(), entry.name(), Some(Arc::new(entry.clone()))),
+            Change::Delete(kind, name) if self.named(*kind, name).is_none() => return Ok(()),
+            Change::Delete(kind, name) => (*kind, name.as_str(), None),
+        };
+        Ok(graph::check(&Proposed { entries: self, kind, name, entry }, limits)?)
+    }
+}
+
+impl Snapshot {
+    /// Checks a config entry or intention command against this state, and marks it as checked. Other commands are left unchanged.
+    /// This can take seconds: call it off the runtime threads.
+    ///
+    /// # Errors
+    /// The entries would contradict each other or exceed a budget.
+    pub fn precheck(&self, command: &mut Command) -> Result<(), Error> {
+        let tables = self.tables();
+        let (change, checked_at) = match command {
+            Command::ConfigEntry(request) => (tables.entry_change(request), &mut request.checked_at),
+            Command::Intention(request) => {
+                let change = tables.intention_change(request)?;
+                let added = request.mutation.as_ref().and_then(|mutation| mutation.value.as_ref());
+                if let (Some(Change::Set(entry)), Some(source)) = (&change, added) {
+                    budget::check_added_source(entry, source)?;
+                }
+                (change, &mut request.checked_at)
+            }
+            _ => return Ok(()),
+        };
+        change.map_or(Ok(()), |change| tables.check_change(&change, Limits::Write))?;
+        *checked_at = Some(tables.indexes.table(Table::ConfigEntries));
+        Ok(())
+    }
+}
+
+impl Writer {
+    /// Applies a change of one entry.
+    pub fn apply_config_entry(&mut self, request: &ConfigEntryRequest) -> Result<Outcome, Error> {
+        let Some(change) = self.tables.entry_change(request) else { return Ok(Outcome::Bool(false)) };
+        self.apply_entry_change(change, request.checked_at)?;
         Ok(Outcome::Bool(true))
     }
 
-    /// Stores an entry if it fits to the others.
-    pub fn set_config_entry(&mut self, mut entry: ConfigEntry) -> Result<(), String> {
+    /// Makes a change, after the graph check unless the leader has run it against the current entries.
+    pub fn apply_entry_change(&mut self, change: Change, checked_at: Option<Index>) -> Result<(), Error> {
+        match checked_at {
+            Some(index) if index == self.tables.indexes.table(Table::ConfigEntries) => {}
+            Some(_) => self.tables.check_change(&change, Limits::Write)?,
+            None => self.tables.check_change(&change, Limits::Replay)?,
+        }
+        match change {
+            Change::Set(entry) => Ok(self.set_config_entry(entry)?),
+            Change::Delete(kind, name) => Ok(self.delete_config_entry(kind, &name)?),
+        }
+    }
+
+    /// Stores an entry and assigns its virtual IPs.
+    fn set_config_entry(&mut self, mut entry: ConfigEntry) -> Result<(), String> {
         let (kind, name) = (entry.kind(), entry.name().to_owned());
         let created = self.tables.named(kind, &name).map_or(self.index, |stored| stored.create_index());
         entry.set_indexes(created, self.index);
         let entry = Arc::new(entry);
-        graph::check(&self.tables, kind, &name, Some(entry.clone()))?;
         if names_a_service(kind, &name) {
             self.assign_virtual_ip(&name)?;
         }
@@ -83,10 +151,9 @@ impl Writer {
         if kind == Kind::TerminatingGateway { self.renew_way_out(&name, &led_out) } else { Ok(()) }
     }
 
-    /// Removes an entry if the others do without it. One that is gone already is no error.
-    pub fn delete_config_entry(&mut self, kind: Kind, name: &str) -> Result<(), String> {
+    /// Removes an entry. One that is gone already is no error.
+    fn delete_config_entry(&mut self, kind: Kind, name: &str) -> Result<(), String> {
         let Some(stored) = self.tables.named(kind, name) else { return Ok(()) };
-        graph::check(&self.tables, kind, name, None)?;
         self.unlink_config_entry(&stored);
         self.tables.entries.rows.remove(&key(kind, name));
         self.touch_config_entry(&stored);

@@ -1,24 +1,25 @@
 //! Changes of single sources of `service-intentions` (`spec/mesh.md` 8.4).
 
-use super::tables::Writer;
+use super::config_entries::Change;
+use super::tables::{Tables, Writer};
 use super::{Outcome, Snapshot, WatchSet};
 use std::sync::Arc;
 use tribune_mesh::entries::intentions::Source;
 use tribune_mesh::entries::{Kind, ServiceIntentions};
 use tribune_mesh::intention::{self, Intention, IntentionOp, IntentionRequest};
 use tribune_mesh::{ConfigEntry, Entries};
-use tribune_types::Index;
+use tribune_types::{Error, Index};
 
-impl Writer {
-    /// Applies a change of one intention.
-    pub fn apply_intention(&mut self, request: &IntentionRequest) -> Result<Outcome, String> {
-        let mutation = request.mutation.as_ref().ok_or("missing intention mutation")?;
+impl Tables {
+    /// Returns the effect of a request on the `service-intentions` entries, if it has any.
+    pub fn intention_change(&self, request: &IntentionRequest) -> Result<Option<Change>, Error> {
+        let mutation = request.mutation.as_ref().ok_or_else(|| Error::new("missing intention mutation"))?;
         let (id, value) = (&mutation.id, mutation.value.clone().unwrap_or_default());
         let (source, destination) = (&mutation.source.name, &mutation.destination.name);
-        let named = self.tables.named(Kind::ServiceIntentions, destination);
+        let named = self.named(Kind::ServiceIntentions, destination);
         let named = named.as_deref().and_then(ServiceIntentions::of);
         let changed = match request.op {
-            IntentionOp::Nothing => return Err("Invalid Intention mutation operation ''".into()),
+            IntentionOp::Nothing => return Err(Error::new("Invalid Intention mutation operation ''")),
             IntentionOp::Create => Some(intention::create(named, destination, value)?),
             IntentionOp::Upsert => Some(intention::upsert(named, destination, value)?),
             IntentionOp::Update => Some(intention::update(&self.entry_with(id, "modify")?, id, value)?),
@@ -26,36 +27,42 @@ impl Writer {
                 let is_meant = |other: &Source| other.is_local(source);
                 match named {
                     Some(entry) if entry.sources.iter().any(is_meant) => intention::delete(entry, is_meant),
-                    _ => return Ok(Outcome::Done),
+                    _ => return Ok(None),
                 }
             }
             IntentionOp::Delete => {
                 let entry = self.entry_with(id, "delete")?;
                 let left = intention::delete(&entry, |source| source.legacy_id == *id);
                 if left.is_none() {
-                    self.delete_config_entry(Kind::ServiceIntentions, &entry.name)?;
-                    return Ok(Outcome::Done);
+                    return Ok(Some(Change::Delete(Kind::ServiceIntentions, entry.name)));
                 }
                 left
             }
         };
-        match changed {
-            Some(entry) => {
-                let mut entry = ConfigEntry::from(entry);
-                entry.seal();
-                self.set_config_entry(entry)?;
-            }
-            None => self.delete_config_entry(Kind::ServiceIntentions, destination)?,
-        }
-        Ok(Outcome::Done)
+        let Some(entry) = changed else {
+            return Ok(Some(Change::Delete(Kind::ServiceIntentions, destination.clone())));
+        };
+        let mut entry = ConfigEntry::from(entry);
+        entry.seal();
+        Ok(Some(Change::Set(entry)))
     }
 
     /// The entry with the source of this id.
     fn entry_with(&self, id: &str, what: &str) -> Result<ServiceIntentions, String> {
         let has = |entry: &&ServiceIntentions| entry.sources.iter().any(|source| source.legacy_id == id);
-        let entries = self.tables.of_kind(Kind::ServiceIntentions);
+        let entries = self.of_kind(Kind::ServiceIntentions);
         let found = entries.iter().find_map(|entry| ServiceIntentions::of(entry).filter(has).cloned());
         found.ok_or_else(|| format!("Cannot {what} non-existent intention: '{id}'"))
+    }
+}
+
+impl Writer {
+    /// Applies a change of one intention.
+    pub fn apply_intention(&mut self, request: &IntentionRequest) -> Result<Outcome, Error> {
+        if let Some(change) = self.tables.intention_change(request)? {
+            self.apply_entry_change(change, request.checked_at)?;
+        }
+        Ok(Outcome::Done)
     }
 
     /// Takes an intention of a snapshot from before there were entries for them.

@@ -24,7 +24,9 @@ impl Tables {
     /// A terminating gateway names this service.
     pub fn is_led_out(&self, name: &str) -> bool {
         let gateways = self.of_kind(Kind::TerminatingGateway);
-        gateways.iter().any(|entry| linked(Some(entry)).iter().any(|linked| is_same(linked, name)))
+        let mut services =
+            gateways.iter().filter_map(|entry| TerminatingGateway::of(entry)).flat_map(|it| &it.services);
+        services.any(|linked| is_same(&linked.name, name))
     }
 }
 
@@ -61,7 +63,9 @@ impl Writer {
             let names = if name == WILDCARD { self.tables.outside() } else { vec![name] };
             names.iter().try_for_each(|name| self.assign_virtual_ip(name).map(drop))?;
         }
-        before.iter().for_each(|name| self.release_virtual_ip(name));
+        // Releasing a virtual IP scans all gateways, so skip the services that this one still links.
+        let still_linked: std::collections::BTreeSet<String> = linked(entry.as_deref()).into_iter().collect();
+        before.iter().filter(|name| !still_linked.contains(*name)).for_each(|name| self.release_virtual_ip(name));
         let rows = self.tables.services_by_name.iter_prefix(&join(&[gateway]));
         let rows = rows.filter(|slot| is_way_out(&slot.value));
         let rows: Vec<_> = rows.map(|slot| (self.tables.node_of(slot, 1).node.clone(), slot.value.clone())).collect();

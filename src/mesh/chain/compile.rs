@@ -1,12 +1,14 @@
 //! Compiling a chain: entries are looked up as the way leads to them.
 
 use super::{Chain, ChainFailover, ChainRoute, ChainSplit, Node, Resolved, Target};
+use crate::budget::Exceeded;
+use crate::entries::defaults::GLOBAL;
 use crate::entries::parts::{HeaderModifiers, is_http};
 use crate::entries::resolver::Failover;
 use crate::entries::routing::{HttpMatch, Route, RouteDestination, RouteMatch, Split};
 use crate::entries::{Kind, ProxyDefaults, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter};
-use crate::set::{Entries, protocol_of, proxy_defaults, service_defaults};
-use crate::shape::Nanos;
+use crate::set::{Entries, protocol_of};
+use crate::shape::{Nanos, Shaped};
 use blake2::Digest;
 use blake2::digest::consts::U4;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +27,69 @@ const MAX_DEPTH: usize = 64;
 
 /// Most parts of a splitter with those of the splitters behind it: a smaller part of the requests has no weight.
 const MAX_SPLITS: usize = 10_000;
+
+/// Limits the memory, and with it the time, that compiling one chain takes.
+///
+/// A chain repeats the settings of an entry (headers, routes, load balancers) for every path that reaches the entry, so its size
+/// is a product of entry sizes. Settings are charged before they are copied, and the graph check does not copy them at all.
+pub(crate) struct Budget {
+    /// Limit for nodes, edges and targets, with their names.
+    max_node_bytes: usize,
+    /// Limit for settings; `None` if they are not counted.
+    max_setting_bytes: Option<usize>,
+    /// Whether the chain gets the settings, or only its structure.
+    copies_settings: bool,
+    node_bytes: usize,
+    setting_bytes: usize,
+}
+
+impl Budget {
+    /// For a write. Lower than [`Budget::READ`], where names include the datacenter and the trust domain, and
+    /// splitters get a copy of a load balancer.
+    pub(crate) const WRITE: Budget = Budget {
+        max_node_bytes: 16 << 20,
+        max_setting_bytes: Some(4 << 20),
+        copies_settings: false,
+        node_bytes: 0,
+        setting_bytes: 0,
+    };
+
+    /// For a chain that is returned to a caller.
+    const READ: Budget =
+        Budget { max_node_bytes: 24 << 20, max_setting_bytes: Some(8 << 20), copies_settings: true, ..Budget::WRITE };
+
+    /// For a log entry of a version without budgets, which must have the outcome that it had then. The limit only stops chains
+    /// that would exhaust the memory of the server.
+    pub(crate) const REPLAY: Budget = Budget { max_node_bytes: 256 << 20, max_setting_bytes: None, ..Budget::WRITE };
+
+    /// Returns the bytes charged for nodes, edges and targets.
+    pub(crate) fn node_bytes(&self) -> usize {
+        self.node_bytes
+    }
+
+    fn charge_nodes(&mut self, bytes: usize) -> Result<(), Exceeded> {
+        self.node_bytes = self.node_bytes.saturating_add(bytes);
+        if self.node_bytes > self.max_node_bytes { Err(Exceeded::ChainNodes(self.max_node_bytes)) } else { Ok(()) }
+    }
+
+    fn charge_settings(&mut self, bytes: usize) -> Result<(), Exceeded> {
+        self.setting_bytes = self.setting_bytes.saturating_add(bytes);
+        match self.max_setting_bytes {
+            Some(limit) if self.setting_bytes > limit => Err(Exceeded::ChainSettings(limit)),
+            _ => Ok(()),
+        }
+    }
+
+    fn measure(&self, setting: &impl Shaped) -> usize {
+        self.max_setting_bytes.map_or(0, |_| setting.heap_bytes())
+    }
+
+    /// Charges a setting and returns a copy, or the default value if the chain gets no settings.
+    fn copy<T: Shaped + Clone + Default>(&mut self, setting: &T) -> Result<T, Exceeded> {
+        self.charge_settings(self.measure(setting))?;
+        Ok(if self.copies_settings { setting.clone() } else { T::default() })
+    }
+}
 
 /// What is to be compiled.
 #[derive(Clone, Debug, Default)]
@@ -51,10 +116,19 @@ pub struct Request {
 /// Entries that contradict each other, in the reference's words (`spec/mesh.md` 1). Sets that passed
 /// [`graph::check`](crate::graph::check) at every change have none.
 pub fn compile(entries: &dyn Entries, request: &Request) -> Result<Chain, String> {
+    let mut budget = Budget::READ;
+    compile_within(entries, request, &mut budget)
+}
+
+/// Compiles the chain of a service and charges its size to `budget`.
+pub(crate) fn compile_within(entries: &dyn Entries, request: &Request, budget: &mut Budget) -> Result<Chain, String> {
+    let proxies = entries.named(Kind::ProxyDefaults, GLOBAL);
     let mut compiler = Compiler {
         entries,
         request,
-        proxies: proxy_defaults(entries),
+        budget,
+        splitters: Vec::new(),
+        proxies: proxies.as_deref().and_then(ProxyDefaults::of),
         flat: !request.protocol.is_empty() && !is_http(&request.protocol),
         protocol: String::new(),
         nodes: BTreeMap::new(),
@@ -104,7 +178,10 @@ struct Changed {
 struct Compiler<'a> {
     entries: &'a dyn Entries,
     request: &'a Request,
-    proxies: Option<ProxyDefaults>,
+    budget: &'a mut Budget,
+    /// The key of each splitter node, after those it leads to, with the size of the settings of each of its splits.
+    splitters: Vec<(String, Vec<usize>)>,
+    proxies: Option<&'a ProxyDefaults>,
     /// The protocol that was asked for knows no routers and splitters.
     flat: bool,
     /// The one that all services share.
@@ -147,15 +224,17 @@ impl Compiler<'_> {
         self.note_protocol(&router.name)?;
         let mut node =
             Node { kind: "router".into(), name: format!("{}.{DEFAULT}.{DEFAULT}", router.name), ..Node::default() };
+        let no_destination = RouteDestination::default();
         for route in &router.routes {
-            let destination = route.destination.clone().unwrap_or_default();
+            let destination = route.destination.as_ref().unwrap_or(&no_destination);
             let named = if destination.service.is_empty() { &service } else { &destination.service };
             let place = self.place(named, &destination.service_subset);
             let next_node = match destination.service_subset.as_str() {
                 "" => self.splitter_or_resolver(place)?,
                 _ => self.resolver(place, false)?,
             };
-            node.routes.push(ChainRoute { definition: Some(route.clone()), next_node });
+            self.budget.charge_nodes(size_of::<ChainRoute>() + next_node.len())?;
+            node.routes.push(ChainRoute { definition: Some(self.budget.copy(route)?), next_node });
         }
         let next_node = self.splitter_or_resolver(self.place(&router.name, ""))?;
         node.routes.push(ChainRoute { definition: Some(rest_route(&router.name)), next_node });
@@ -166,7 +245,8 @@ impl Compiler<'_> {
 
     /// All services of a chain speak the same.
     fn note_protocol(&mut self, service: &str) -> Result<(), String> {
-        let protocol = protocol_of(self.entries, self.proxies.as_ref(), service);
+        let protocol = protocol_of(self.entries, self.proxies, service);
+        self.budget.charge_nodes(protocol.len())?;
         if self.protocol.is_empty() {
             self.protocol = protocol;
         } else if self.protocol != protocol {
@@ -205,7 +285,10 @@ impl Compiler<'_> {
             ));
         }
         // it is there before those behind it are, so that a circle ends
+        self.budget.charge_nodes(size_of::<Node>() + 3 * key.len())?;
         self.nodes.insert(key.clone(), node.clone());
+        let mut sizes = Vec::with_capacity(splitter.splits.len());
+        node.splits.reserve_exact(splitter.splits.len());
         for split in &splitter.splits {
             let named = if split.service.is_empty() { service } else { &split.service };
             let nested = match named != service && split.service_subset.is_empty() {
@@ -216,15 +299,25 @@ impl Compiler<'_> {
                 Some(key) => key,
                 None => {
                     let next = self.resolver(self.place(named, &split.service_subset), false)?;
-                    let balancer = self.nodes.get(&next).and_then(|node| node.load_balancer.clone());
                     // only one can hold for all parts
-                    let hashes = balancer.filter(|balancer| balancer.is_hash_based());
-                    node.load_balancer = node.load_balancer.take().or(hashes);
+                    if node.load_balancer.is_none() {
+                        let balancer = self.nodes.get(&next).and_then(|node| node.load_balancer.as_ref());
+                        if let Some(balancer) = balancer.filter(|balancer| balancer.is_hash_based()) {
+                            node.load_balancer = Some(self.budget.copy(balancer)?);
+                        }
+                    }
                     next
                 }
             };
-            node.splits.push(ChainSplit { definition: Some(split.clone()), weight: split.weight, next_node });
+            self.budget.charge_nodes(size_of::<ChainSplit>() + next_node.len())?;
+            sizes.push(self.budget.measure(split));
+            node.splits.push(ChainSplit {
+                definition: Some(self.budget.copy(split)?),
+                weight: split.weight,
+                next_node,
+            });
         }
+        self.splitters.push((key.clone(), sizes));
         self.nodes.insert(key.clone(), node);
         Ok(Some(key))
     }
@@ -237,6 +330,7 @@ impl Compiler<'_> {
         // entries are looked at where they are: one may be asked for each of its many targets
         let (stored, id) = loop {
             let id = place.id();
+            self.budget.charge_nodes(size_of::<String>() + id.len())?;
             let key = format!("resolver:{id}");
             if self.nodes.contains_key(&key) {
                 return Ok(if aside { id } else { key });
@@ -270,12 +364,15 @@ impl Compiler<'_> {
             let (service, subset) = (go_quote(&place.service), go_quote(&place.subset));
             return refuse(format!("service {service} does not have a subset named {subset}"));
         }
+        // The ID is the key of the target, and its parts are repeated in four fields.
+        self.budget.charge_nodes(size_of::<Target>() + 5 * id.len())?;
         let target = self.target(&place, entry)?;
         let connect_timeout = target.connect_timeout;
         self.targets.insert(id.clone(), target);
         if aside {
             return Ok(id);
         }
+        self.budget.charge_nodes(size_of::<Node>() + 3 * id.len())?;
         let mut node = Node {
             kind: "resolver".into(),
             name: id.clone(),
@@ -286,7 +383,7 @@ impl Compiler<'_> {
                 target: id,
                 failover: None,
             }),
-            load_balancer: entry.load_balancer.clone(),
+            load_balancer: self.budget.copy(&entry.load_balancer)?,
             ..Node::default()
         };
         let key = node.key();
@@ -295,8 +392,8 @@ impl Compiler<'_> {
         if let Some(failover) = failover {
             let targets = self.failover_targets(&place, failover)?;
             if let Some(resolver) = node.resolver.as_mut().filter(|_| !targets.is_empty()) {
-                let policy = self.proxies.as_ref().and_then(|proxies| proxies.failover_policy.clone());
-                let policy = failover.policy.clone().or(policy);
+                let policy = failover.policy.as_ref().or_else(|| self.proxies?.failover_policy.as_ref());
+                let policy = policy.map(|policy| self.budget.copy(policy)).transpose()?;
                 resolver.failover = Some(ChainFailover { targets, policy, regions: Vec::new() });
             }
             self.nodes.insert(key.clone(), node);
@@ -328,16 +425,23 @@ impl Compiler<'_> {
     /// Ids of the targets that answer in the place of another.
     fn failover_targets(&mut self, place: &Place, failover: &Failover) -> Result<Vec<String>, String> {
         let Failover { service, service_subset, datacenters, targets, .. } = failover;
-        let places: Vec<Place> = if !datacenters.is_empty() {
-            datacenters.iter().map(|datacenter| self.moved(place, [service, service_subset, datacenter, ""])).collect()
+        let moves: Vec<[&str; 4]> = if !datacenters.is_empty() {
+            datacenters.iter().map(|datacenter| [service.as_str(), service_subset, datacenter, ""]).collect()
         } else if !targets.is_empty() {
             let to = targets.iter().map(|to| [&to.service, &to.service_subset, &to.datacenter, &to.peer]);
-            to.map(|to| self.moved(place, to.map(String::as_str))).collect()
+            to.map(|to| to.map(String::as_str)).collect()
         } else {
-            vec![self.moved(place, [service, service_subset, "", ""])]
+            vec![[service.as_str(), service_subset, "", ""]]
         };
-        let id = place.id();
-        places.into_iter().filter(|place| place.id() != id).map(|place| self.resolver(place, true)).collect()
+        let (id, mut ids) = (place.id(), Vec::new());
+        for to in moves {
+            self.budget.charge_nodes(id.len())?;
+            let next = self.moved(place, to);
+            if next.id() != id {
+                ids.push(self.resolver(next, true)?);
+            }
+        }
+        Ok(ids)
     }
 
     /// What entries say about some instances.
@@ -352,6 +456,7 @@ impl Compiler<'_> {
             self.changed.connect_timeout = true;
         }
         let name = if place.peer.is_empty() { place.sni(&request.trust_domain) } else { String::new() };
+        let subset = resolver.subsets.get(&place.subset).map(|subset| self.budget.copy(subset)).transpose()?;
         let mut target = Target {
             connect_timeout,
             id: place.id(),
@@ -361,14 +466,14 @@ impl Compiler<'_> {
             partition: DEFAULT.into(),
             datacenter: place.datacenter.clone(),
             peer: place.peer.clone(),
-            subset: resolver.subsets.get(&place.subset).cloned().unwrap_or_default(),
+            subset: subset.unwrap_or_default(),
             external: !defaults.external_sni.is_empty(),
             sni: name.clone(),
             name,
             ..Target::default()
         };
         if target.external {
-            target.sni.clone_from(&defaults.external_sni);
+            target.sni = self.budget.copy(&defaults.external_sni)?;
             let defined = [
                 ("redirects", resolver.redirect.is_some()),
                 ("subsets", !resolver.subsets.is_empty()),
@@ -382,16 +487,16 @@ impl Compiler<'_> {
             }
             return Ok(target);
         }
-        target.mesh_gateway.clone_from(&defaults.mesh_gateway);
+        target.mesh_gateway = self.budget.copy(&defaults.mesh_gateway)?;
         target.transparent_proxy.dialed_directly = defaults.transparent_proxy.dialed_directly;
-        if let Some(proxies) = &self.proxies {
-            if target.mesh_gateway.mode.is_empty() {
-                target.mesh_gateway.clone_from(&proxies.mesh_gateway);
+        if let Some(proxies) = self.proxies {
+            if defaults.mesh_gateway.mode.is_empty() {
+                target.mesh_gateway = self.budget.copy(&proxies.mesh_gateway)?;
             }
             target.transparent_proxy.dialed_directly |= proxies.transparent_proxy.dialed_directly;
         }
         if !request.mesh_gateway.mode.is_empty() && request.mesh_gateway != target.mesh_gateway {
-            target.mesh_gateway.clone_from(&request.mesh_gateway);
+            target.mesh_gateway = self.budget.copy(&request.mesh_gateway)?;
             self.changed.mesh_gateway = true;
         }
         Ok(target)
@@ -413,9 +518,12 @@ impl Compiler<'_> {
             self.protocol.clone_from(&request.protocol);
             self.changed.protocol = true;
         }
-        let defaults = service_defaults(self.entries, &request.service).unwrap_or_default();
-        let mut envoy_extensions = self.proxies.as_ref().map(|all| all.envoy_extensions.clone()).unwrap_or_default();
-        envoy_extensions.extend(defaults.envoy_extensions);
+        // These appear once in a chain, so they are not charged.
+        let stored = self.entries.named(Kind::ServiceDefaults, &request.service);
+        let defaults = stored.as_deref().and_then(ServiceDefaults::of).filter(|_| self.budget.copies_settings);
+        let global = self.proxies.filter(|_| self.budget.copies_settings).map(|all| &all.envoy_extensions);
+        let own_extensions = defaults.map(|defaults| &defaults.envoy_extensions);
+        let envoy_extensions = global.into_iter().chain(own_extensions).flatten().cloned().collect();
         let [auto_virtual_ips, manual_virtual_ips] = request.virtual_ips.clone();
         let first = self.nodes[&start].resolver.as_ref();
         let own = |resolved: &Resolved| self.targets[&resolved.target].service == request.service;
@@ -427,7 +535,7 @@ impl Compiler<'_> {
             customization_hash: self.customization(),
             default: first.is_some_and(|resolved| resolved.default && own(resolved)),
             protocol: self.protocol,
-            service_meta: defaults.meta,
+            service_meta: defaults.map(|defaults| defaults.meta.clone()).unwrap_or_default(),
             envoy_extensions,
             start_node: start,
             nodes: self.nodes,
@@ -452,36 +560,38 @@ impl Compiler<'_> {
 
     /// Puts the parts of splitters that others lead to in the place of those that lead there.
     fn flatten(&mut self) -> Result<(), String> {
-        let keys: Vec<String> = self.nodes.keys().filter(|key| key.starts_with("splitter:")).cloned().collect();
-        let mut done = BTreeSet::new();
-        keys.iter().try_for_each(|key| self.flatten_one(key, &mut done))
-    }
-
-    /// Those behind it come first; there are no circles by now, and no more than [`MAX_DEPTH`] of them.
-    fn flatten_one(&mut self, key: &str, done: &mut BTreeSet<String>) -> Result<(), String> {
-        if !done.insert(key.to_owned()) {
-            return Ok(());
-        }
-        let splits = self.nodes[key].splits.clone();
-        let mut flat = Vec::with_capacity(splits.len());
-        for split in splits {
-            if !split.next_node.starts_with("splitter:") {
-                flat.push(split);
-                continue;
+        // There are no cycles by now, so a splitter comes after all that it leads to.
+        let mut flat_sizes: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (key, own_sizes) in std::mem::take(&mut self.splitters) {
+            let splits = self.nodes.get_mut(&key).map(|node| std::mem::take(&mut node.splits)).unwrap_or_default();
+            let (mut flat, mut sizes) = (Vec::with_capacity(splits.len()), Vec::new());
+            for (split, size) in splits.into_iter().zip(own_sizes) {
+                let Some(inner_sizes) = flat_sizes.get(&split.next_node) else {
+                    flat.push(split);
+                    sizes.push(size);
+                    continue;
+                };
+                if flat.len() + inner_sizes.len() > MAX_SPLITS {
+                    let chain = go_quote(&self.request.service);
+                    return refuse(format!(
+                        "discovery chain {chain} splits requests into more than {MAX_SPLITS} parts"
+                    ));
+                }
+                for (inner, inner_size) in self.nodes[&split.next_node].splits.iter().zip(inner_sizes) {
+                    self.budget.charge_nodes(size_of::<ChainSplit>() + inner.next_node.len())?;
+                    self.budget.charge_settings(size + inner_size)?;
+                    sizes.push(size + inner_size);
+                    flat.push(ChainSplit {
+                        definition: merged(inner.definition.as_ref(), split.definition.as_ref()),
+                        weight: inner.weight.of(split.weight),
+                        next_node: inner.next_node.clone(),
+                    });
+                }
             }
-            self.flatten_one(&split.next_node, done)?;
-            flat.extend(self.nodes[&split.next_node].splits.iter().map(|inner| ChainSplit {
-                definition: merged(inner.definition.as_ref(), split.definition.as_ref()),
-                weight: inner.weight.of(split.weight),
-                next_node: inner.next_node.clone(),
-            }));
-            if flat.len() > MAX_SPLITS {
-                let chain = go_quote(&self.request.service);
-                return refuse(format!("discovery chain {chain} splits requests into more than {MAX_SPLITS} parts"));
+            if let Some(node) = self.nodes.get_mut(&key) {
+                node.splits = flat;
             }
-        }
-        if let Some(node) = self.nodes.get_mut(key) {
-            node.splits = flat;
+            flat_sizes.insert(key, sizes);
         }
         Ok(())
     }
@@ -554,7 +664,8 @@ fn merge_headers(first: Option<&HeaderModifiers>, second: Option<&HeaderModifier
     };
     both.add.extend(second.add);
     both.set.extend(second.set);
-    let new: Vec<String> = second.remove.into_iter().filter(|name| !both.remove.contains(name)).collect();
+    let removed: BTreeSet<&String> = both.remove.iter().collect();
+    let new: Vec<String> = second.remove.into_iter().filter(|name| !removed.contains(name)).collect();
     both.remove.extend(new);
     Some(both)
 }

@@ -7,6 +7,7 @@ mod compile;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use compile::{Budget, compile_within};
 pub use compile::{Request, compile};
 
 use crate::decode::fit_known;

@@ -158,7 +158,7 @@ macro_rules! kinds {
             }
 
             /// What people may write for it.
-            fn shape(self) -> &'static Shape {
+            pub fn shape(self) -> &'static Shape {
                 match self { $(Kind::$kind => &$kind::SHAPE,)* }
             }
 
@@ -200,6 +200,11 @@ macro_rules! kinds {
                 match self { $(ConfigEntry::$kind(entry) => entry.meta(),)* }
             }
 
+            /// Estimates the heap memory that a clone allocates.
+            pub fn heap_bytes(&self) -> usize {
+                match self { $(ConfigEntry::$kind(entry) => entry.heap_bytes(),)* }
+            }
+
             fn stamps(&self) -> [u64; 3] {
                 match self { $(ConfigEntry::$kind(entry) => entry.stamps(),)* }
             }
@@ -228,6 +233,10 @@ macro_rules! kinds {
                 self.check_name()?;
                 if self.name().is_empty() {
                     return parts::refuse("Name is required");
+                }
+                // First, because validation compares and quotes the name once per list element.
+                if let Some(why) = entry_name_error(self.name()) {
+                    return parts::refuse(format!("Name {why}"));
                 }
                 match self { $(ConfigEntry::$kind(entry) => {
                     entry.overfull().map_or(Ok(()), |list| parts::refuse(format!("{list} has more than {PARTS} parts")))?;
@@ -325,7 +334,11 @@ impl ConfigEntry {
         };
         let Value::String(kind) = kind else { return Err("Kind value in payload is not a string".into()) };
         let kind = Kind::parse(kind)?;
-        kind.typed(fit(raw, kind.shape())?).map_err(|error| error.to_string())
+        let fitted = fit(raw, kind.shape())?;
+        if let Some(list) = overfull_list(&fitted, kind.shape(), "") {
+            return Err(format!("{list} has more than {PARTS} parts"));
+        }
+        kind.typed(fitted).map_err(|error| error.to_string())
     }
 
     /// Fills in defaults, brings values into their usual form and notes what they come to.
@@ -399,6 +412,20 @@ impl ConfigEntry {
         let mut other = other.clone();
         other.stamp(self.stamps());
         *self == other
+    }
+}
+
+/// Returns the key of a list or map with more than [`PARTS`] elements, before each element becomes a struct of hundreds of bytes.
+fn overfull_list(value: &Value, shape: &Shape, key: &'static str) -> Option<&'static str> {
+    match (value, shape) {
+        (Value::Array(items), Shape::List(_)) if items.len() > PARTS => Some(key),
+        (Value::Object(items), Shape::Map(_)) if items.len() > PARTS => Some(key),
+        (Value::Array(items), Shape::List(shape)) => items.iter().find_map(|item| overfull_list(item, shape, key)),
+        (Value::Object(items), Shape::Map(shape)) => items.values().find_map(|item| overfull_list(item, shape, key)),
+        (Value::Object(given), Shape::Object(fields)) => {
+            fields.iter().find_map(|field| overfull_list(given.get(field.name)?, field.shape, field.name))
+        }
+        _ => None,
     }
 }
 

@@ -133,6 +133,9 @@ pub fn is_domain_name(name: &str) -> bool {
 
 /// Refuses what is no regular expression. Envoy would refuse all that it is told together with it, and go on with older rules.
 pub fn check_regex(field: &str, expression: &str) -> Result<(), String> {
+    if expression.is_empty() {
+        return Ok(());
+    }
     match compile_whole(expression, false) {
         Err(why) => refuse(format!("{field}: {why}")),
         Ok(_) => Ok(()),

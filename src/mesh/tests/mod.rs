@@ -1,13 +1,14 @@
 //! Entries as people write them, good and bad, alone and together.
 
 mod bad_entries;
+mod budget;
 mod graph;
 mod intentions;
 mod reading;
 mod resolving;
 mod wire;
 
-use crate::set::Entries;
+use crate::set::{Entries, Proposed};
 use crate::{ConfigEntry, Kind, graph as rules};
 use serde_json::Value;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ pub fn store(entries: impl IntoIterator<Item = ConfigEntry>) -> Vec<Arc<ConfigEn
 /// Writes an entry if it fits to the others.
 pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(), String> {
     let entry = Arc::new(entry);
-    rules::check(&*stored, entry.kind(), entry.name(), Some(entry.clone()))?;
+    let after = Proposed { entries: &*stored, kind: entry.kind(), name: entry.name(), entry: Some(entry.clone()) };
+    rules::check(&after, rules::Limits::Write)?;
     stored.retain(|other| other.kind() != entry.kind() || other.name() != entry.name());
     stored.push(entry);
     Ok(())
@@ -45,7 +47,7 @@ pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(
 
 /// Removes an entry if the others do without it.
 pub fn remove(stored: &mut Vec<Arc<ConfigEntry>>, kind: Kind, name: &str) -> Result<(), String> {
-    rules::check(&*stored, kind, name, None)?;
+    rules::check(&Proposed { entries: &*stored, kind, name, entry: None }, rules::Limits::Write)?;
     assert!(stored.named(kind, name).is_some(), "it was there");
     stored.retain(|other| other.kind() != kind || other.name() != name);
     Ok(())

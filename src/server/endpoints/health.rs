@@ -130,7 +130,7 @@ impl ReadEndpoint for HealthServiceNodes {
         cx.permit(&mut nodes, all, may_see_instance);
         nodes.retain(|row| is_wanted(args.health_filter_type, row));
         if args.merge_central_config {
-            complete(cx, &mut index, &mut nodes);
+            complete(cx, &mut index, &mut nodes)?;
         }
         cx.filter::<CheckServiceNode, _>(&args.query.filter, &mut nodes)?;
         sort_by_distance(cx, &args.source, &mut nodes, |row| &row.node.node);

@@ -3,6 +3,7 @@
 use super::access::{check_read, check_write};
 use super::{kind, refused, stored};
 use crate::endpoints::catalog::at;
+use crate::reads::costly::beside_others;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::borrow::Borrow;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use tribune_acl::{Access, Resource};
 use tribune_mesh::entries::ServiceDefaults;
 use tribune_mesh::wire::*;
-use tribune_mesh::{ConfigEntry, Kind, resolve};
+use tribune_mesh::{ConfigEntry, Kind, budget, resolve};
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome};
 use tribune_telemetry::metrics::Sample;
@@ -62,9 +63,11 @@ impl Endpoint for ConfigEntryApply {
             let mut entry = args.entry;
             check_place(server, entry.kind())?;
             let authorizer = server.resolve(&args.token).await?;
-            entry.settle();
-            entry.check().map_err(refused)?;
             check_write(&authorizer, &entry)?;
+            match budget::is_costly(&entry) {
+                true => beside_others(|| validate(&mut entry)).await?,
+                false => validate(&mut entry)?,
+            }
             for warning in entry.warnings() {
                 tracing::warn!(target: "agent.server.config_entry", kind = entry.kind().name(), name = entry.name(), "{warning}");
             }
@@ -77,6 +80,13 @@ impl Endpoint for ConfigEntryApply {
             apply(server, op, entry).await
         })
     }
+}
+
+/// Normalizes and validates an entry. Normalization changes no name that authorization depends on.
+fn validate(entry: &mut ConfigEntry) -> Result<()> {
+    entry.settle();
+    budget::check(entry)?;
+    entry.check().map_err(refused)
 }
 
 async fn apply(server: &Server, op: ConfigEntryOp, entry: ConfigEntry) -> Result<bool> {
@@ -94,11 +104,14 @@ impl Endpoint for ConfigEntryDelete {
     fn serve(server: &Server, args: ConfigEntryRequest) -> BoxFuture<'_, Result<ConfigEntryDeleteResponse>> {
         Box::pin(async move {
             let _timer = DELETE.timer();
-            let entry = args.entry;
-            check_place(server, entry.kind())?;
+            check_place(server, args.entry.kind())?;
             let authorizer = server.resolve(&args.token).await?;
-            entry.check_name().map_err(refused)?;
+            // Only the kind and the name identify what is deleted: the rest stays out of the log.
+            let mut entry = args.entry.kind().empty();
+            entry.set_name(args.entry.name());
+            entry.set_indexes(0, args.entry.modify_index());
             check_write(&authorizer, &entry)?;
+            entry.check_name().map_err(refused)?;
             if stored(server, entry.kind(), entry.name()).is_none() {
                 return Ok(ConfigEntryDeleteResponse { deleted: true });
             }
@@ -176,6 +189,7 @@ impl ReadEndpoint for ConfigEntryListAll {
 impl ReadEndpoint for ConfigEntryResolveServiceConfig {
     fn read(cx: &mut ReadContext<'_>, args: &ServiceConfigRequest) -> Result<ServiceConfigResponse> {
         cx.authorizer.check(Resource::Service, Access::Read, &args.name)?;
+        cx.state.with_config_entries(cx.watch, |entries| resolve::check_size(entries, args)).1?;
         let (index, (config, found)) =
             cx.state.with_config_entries(cx.watch, |entries| resolve::resolve(entries, args));
         if !found {

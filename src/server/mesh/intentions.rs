@@ -2,12 +2,15 @@
 
 use super::{refused, stored};
 use crate::endpoints::catalog::at;
+use crate::reads::costly::beside_others;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Authorizer, Base, Resource};
 use tribune_mesh::Kind;
+use tribune_mesh::budget::{self, Exceeded, MAX_REPEATED_BYTES};
 use tribune_mesh::entries::intentions::CONSUL;
 use tribune_mesh::intention::*;
+use tribune_mesh::shape::Shaped;
 use tribune_rpc::method::*;
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Sample;
@@ -16,6 +19,9 @@ use tribune_types::validate::{check_uuid, entry_name_error};
 use tribune_types::{Error, Result, Timestamp, go_quote};
 
 static APPLY: Sample = Sample::new("intention.apply");
+
+/// Maximum number of names in one `Intention.Match` request. Matching by source scans all intentions for each name.
+const MAX_MATCH_NAMES: usize = 256;
 
 /// Where intentions are kept, in the reference's word.
 const ORIGIN: &str = "config";
@@ -109,7 +115,6 @@ fn mutation(server: &Server, who: &Authorizer, op: IntentionOp, mut asked: Inten
             check_write(who, &asked.destination_name)?;
             check_meta(server, &asked)?;
             let value = asked.source(false);
-            value.check_readable("").map_err(refused)?;
             Ok(Some(Mutation { source, destination, value: Some(value), ..Mutation::default() }))
         }
         IntentionOp::Delete if asked.id.is_empty() => {
@@ -164,6 +169,14 @@ impl Endpoint for IntentionApply {
             }
             let authorizer = server.resolve(&args.token).await?;
             let Some(mutation) = mutation(server, &authorizer, args.op, asked)? else { return Ok(String::new()) };
+            let written = mutation.value.as_ref().filter(|_| args.op == IntentionOp::Upsert);
+            if let Some(source) = written.filter(|source| !source.permissions.is_empty()) {
+                beside_others(|| {
+                    budget::check_source(source)?;
+                    source.check_readable("").map_err(refused)
+                })
+                .await?;
+            }
             let id = mutation.id.clone();
             let request = IntentionRequest { op: args.op, mutation: Some(mutation), ..IntentionRequest::default() };
             server.apply(Command::Intention(Box::new(request)), "").await?;
@@ -216,14 +229,32 @@ impl ReadEndpoint for IntentionMatch {
         for name in asked.entries.iter().map(|entry| &entry.name).filter(|name| !name.is_empty()) {
             cx.authorizer.check(Resource::Intention, Access::Read, name)?;
         }
+        if asked.entries.len() > MAX_MATCH_NAMES {
+            return Err(Error::bad_request(format!("cannot match more than {MAX_MATCH_NAMES} names in one request")));
+        }
+        let size = |intention: &Intention| {
+            let Intention { description, meta, permissions, .. } = intention;
+            size_of::<Intention>() + description.len() + meta.heap_bytes() + permissions.heap_bytes()
+        };
         let find = match asked.side.as_str() {
             "source" => from,
             "destination" => to,
             side => return Err(Error::new(format!("invalid intention match type: {side}"))),
         };
         let (index, matches) = cx.state.with_config_entries(cx.watch, |entries| {
-            asked.entries.iter().map(|entry| find(entries, &entry.name)).collect::<Vec<_>>()
+            // A request can repeat a name. The first list is always returned, however large it is.
+            let (mut matches, mut bytes) = (Vec::new(), 0);
+            for entry in &asked.entries {
+                if bytes > MAX_REPEATED_BYTES {
+                    return Err(Exceeded::Repeated("the intentions for each name"));
+                }
+                let found = find(entries, &entry.name);
+                bytes += found.iter().map(size).sum::<usize>();
+                matches.push(found);
+            }
+            Ok(matches)
         });
+        let matches = matches?;
         if matches.iter().all(Vec::is_empty) {
             cx.found = Found::Absent;
         }

@@ -2,8 +2,8 @@
 
 use crate::ReadContext;
 use std::sync::Arc;
-use tribune_mesh::resolve::{merge, question, resolve};
-use tribune_types::{CheckServiceNode, Index, NodeService, ServiceNode};
+use tribune_mesh::resolve::{check_size, merge, question, resolve};
+use tribune_types::{CheckServiceNode, Index, NodeService, Result, ServiceNode};
 
 /// A row with a registration.
 pub(crate) trait Registered {
@@ -47,12 +47,14 @@ impl Registered for ServiceNode {
 }
 
 /// Completes registrations, and moves the index of the answer to the last change of an entry.
-pub(crate) fn complete<T: Registered>(cx: &mut ReadContext<'_>, index: &mut Index, rows: &mut [T]) {
+pub(crate) fn complete<T: Registered>(cx: &mut ReadContext<'_>, index: &mut Index, rows: &mut [T]) -> Result<()> {
     for row in rows {
         let Some(proxy) = row.proxy() else { continue };
         let asked = question(&proxy);
+        cx.state.with_config_entries(cx.watch, |entries| check_size(entries, &asked)).1?;
         let (changed, (config, _)) = cx.state.with_config_entries(cx.watch, |entries| resolve(entries, &asked));
         *index = changed.max(*index);
         row.complete(merge(&config, &proxy));
     }
+    Ok(())
 }

@@ -12,6 +12,7 @@ mod intentions;
 mod merge;
 mod topology;
 
+pub use access::check_write as check_entry_write;
 pub(crate) use exports::exported;
 pub(crate) use gateways::may_see_link;
 pub(crate) use merge::complete;
@@ -19,8 +20,27 @@ pub(crate) use merge::complete;
 use crate::Server;
 use std::sync::Arc;
 use tribune_mesh::{ConfigEntry, Kind};
-use tribune_state::WatchSet;
+use tribune_state::{Command, Outcome, WatchSet};
 use tribune_types::{Error, Result};
+
+/// Runs the graph check for a config entry or intention command off the runtime threads, then proposes the command.
+///
+/// One such write is in flight at a time, so each is checked against the result of the previous one and the state machine need not
+/// repeat the check. A task holds the lock, because a caller that disconnects must not release it while its proposal is in flight.
+pub(crate) async fn propose_checked(server: &Server, mut command: Command) -> Result<Outcome> {
+    let lock = Arc::clone(&server.inner.entry_writes).lock_owned().await;
+    let failed = |error: tokio::task::JoinError| Error::new(format!("failed to write config entry: {error}"));
+    let state = server.store().snapshot();
+    let check = tokio::task::spawn_blocking(move || state.precheck(&mut command).map(|()| (command, lock)));
+    let (command, lock) = check.await.map_err(failed)??;
+    let server = server.clone();
+    let proposal = tokio::spawn(async move {
+        let outcome = server.raft().propose(command).await;
+        drop(lock);
+        outcome
+    });
+    proposal.await.map_err(failed)?
+}
 
 /// What is refused by the rules of entries.
 fn refused(text: String) -> Error {

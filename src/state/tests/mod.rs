@@ -7,6 +7,7 @@ mod catalog;
 mod kv;
 mod laws;
 mod peerings;
+mod prechecks;
 mod queries;
 mod sessions;
 mod since;
