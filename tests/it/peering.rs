@@ -164,12 +164,12 @@ fn a_token_is_good_for_one_cluster_and_one_use() {
 }
 
 /// Messages, and then nothing more on a stream that stays open.
-fn outgoing(messages: Vec<ReplicationMessage>) -> Outgoing {
+pub fn outgoing(messages: Vec<ReplicationMessage>) -> Outgoing {
     futures::stream::iter(messages).chain(futures::stream::pending()).boxed()
 }
 
 /// What a token says, and a connection to the server that made it.
-fn stranger(runtime: &tokio::runtime::Runtime, agent: &TestAgent, peer: &str) -> (Value, PeerClient) {
+pub fn stranger(runtime: &tokio::runtime::Runtime, agent: &TestAgent, peer: &str) -> (Value, PeerClient) {
     use base64::Engine;
     let text = base64::engine::general_purpose::STANDARD.decode(token(agent, peer)).expect("base64");
     let token: Value = serde_json::from_slice(&text).expect("JSON");
