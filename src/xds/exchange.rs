@@ -10,6 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Names that one Envoy may ask for, of each kind.
 pub const MOST_NAMES: usize = 100_000;
 
+/// Bytes of the names and versions that one Envoy may have stored, of each kind.
+const MAX_STORED_BYTES: usize = 32 << 20;
+
 /// Name that stands for all.
 const ALL: &str = "*";
 
@@ -46,6 +49,12 @@ pub struct Refusal {
 }
 
 impl Subscription {
+    /// What is left of [`MAX_STORED_BYTES`].
+    fn free_bytes(&self) -> usize {
+        let versions = self.sent.iter().map(|(name, version)| name.len() + version.len());
+        MAX_STORED_BYTES.saturating_sub(self.names.iter().map(String::len).chain(versions).sum())
+    }
+
     fn wants(&self, name: &str) -> bool {
         self.all || self.names.contains(name)
     }
@@ -70,13 +79,20 @@ impl Exchange {
             asked.all = true;
             asked.is_waiting = true;
         }
+        let adds_nothing = names.is_empty() && request.initial_resource_versions.is_empty();
+        let mut free = if adds_nothing { 0 } else { asked.free_bytes() };
+        let mut reserve = |bytes: usize| free.checked_sub(bytes).map(|rest| free = rest).is_some();
         if is_first {
-            asked.sent.extend(request.initial_resource_versions);
+            for (name, version) in request.initial_resource_versions {
+                if asked.sent.len() < MOST_NAMES && reserve(name.len() + version.len()) {
+                    asked.sent.insert(name, version);
+                }
+            }
         }
         for name in names {
             if name == ALL {
                 (asked.all, asked.is_waiting) = (true, true);
-            } else if asked.names.len() < MOST_NAMES {
+            } else if asked.names.len() < MOST_NAMES && reserve(name.len()) {
                 // who subscribes anew has forgotten what there was
                 if !is_first {
                     asked.sent.remove(&name);
@@ -169,5 +185,30 @@ impl Exchange {
             self.kinds[child as usize].sent.retain(|name, _| !belongs(name));
         }
         Some(DeltaDiscoveryResponse { resources, type_url: url, nonce, removed_resources })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_requests_store_a_bounded_number_of_versions_and_bytes() {
+        for (count, length) in [(60_000, 8), (12, 1 << 20)] {
+            let mut exchange = Exchange::default();
+            for round in 0..4 {
+                let names = (0..count).map(|number| format!("{round}-{number}-{}", "a".repeat(length)));
+                let request = DeltaDiscoveryRequest {
+                    type_url: format!("{TYPE_PREFIX}{}", Kind::Endpoints.message()),
+                    resource_names_subscribe: names.clone().collect(),
+                    initial_resource_versions: names.map(|name| (name, String::new())).collect(),
+                    ..DeltaDiscoveryRequest::default()
+                };
+                exchange.take(request).expect("accepted");
+            }
+            let stored = &exchange.kinds[Kind::Endpoints as usize];
+            assert!(stored.sent.len() <= MOST_NAMES);
+            assert!(stored.names.iter().chain(stored.sent.keys()).map(String::len).sum::<usize>() <= MAX_STORED_BYTES);
+        }
     }
 }
