@@ -3,7 +3,7 @@
 use crate::codec::Messages;
 use crate::services::{Answer, Port};
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream, StreamExt};
 use hyper::Request;
 use hyper::body::Incoming;
 use prost::Message;
@@ -12,6 +12,7 @@ use tonic::{Response, Status};
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_agent::Agent;
 use tribune_dns::AgentSource;
+use tribune_rpc::grpc_limits::{MAX_REQUEST_BYTES, ValueLimit, read_request, status_message};
 use tribune_server::Endpoint;
 use tribune_types::Error;
 use tribune_types::error::ErrorKind;
@@ -26,15 +27,32 @@ pub fn token<T>(request: &tonic::Request<T>) -> String {
 
 /// An error as gRPC has it.
 pub fn status(error: &Error) -> Status {
+    let message = status_message(&error.text);
     match error.kind {
-        Some(ErrorKind::PermissionDenied) => Status::permission_denied(error.text.clone()),
-        Some(kind) if kind.is_denial() => Status::unauthenticated(format!("unauthenticated: {}", error.text)),
-        Some(ErrorKind::BadRequest) => Status::invalid_argument(error.text.clone()),
+        Some(ErrorKind::PermissionDenied) => Status::permission_denied(message),
+        Some(kind) if kind.is_denial() => Status::unauthenticated(format!("unauthenticated: {message}")),
+        Some(ErrorKind::BadRequest) => Status::invalid_argument(message),
         Some(kind) if kind.passes() || kind.passes_elsewhere() || kind == ErrorKind::Unavailable => {
-            Status::unavailable(error.text.clone())
+            Status::unavailable(message)
         }
-        _ => Status::internal(error.text.clone()),
+        _ => Status::internal(message),
     }
+}
+
+/// Requires `service:write` on at least one service.
+pub async fn require_service_write(agent: &Agent, token: &str) -> Result<(), Error> {
+    agent.resolve(token).await?.check_any(Resource::Service, Access::Write)
+}
+
+/// Waits until a token is deleted, expires or fails `is_allowed`, and returns the status that ends its stream.
+pub async fn revoked(agent: &Agent, token: &str, is_allowed: impl Fn(&Authorizer) -> bool) -> Status {
+    agent.until_refused(token, |who| !is_allowed(who)).await;
+    Status::permission_denied("Permission denied: the token may no longer write the service")
+}
+
+/// Whether a token has `service:write` on at least one service.
+pub fn writes_some_service(who: &Authorizer) -> bool {
+    who.allows_any(Resource::Service, Access::Write)
 }
 
 /// What was asked, and by whom.
@@ -56,10 +74,8 @@ impl<In> Call<In> {
     }
 
     /// Only those may ask who have to do with services.
-    pub async fn may_write_some_service(&self) -> Result<Authorizer, Status> {
-        let who = self.agent.resolve(&self.token).await.map_err(|error| status(&error))?;
-        who.check_any(Resource::Service, Access::Write).map_err(|error| status(&error))?;
-        Ok(who)
+    pub async fn may_write_some_service(&self) -> Result<(), Status> {
+        require_service_write(&self.agent, &self.token).await.map_err(|error| status(&error))
     }
 }
 
@@ -93,7 +109,7 @@ where
     }
 }
 
-impl<In, Out: 'static, F> tonic::server::ServerStreamingService<In> for Handler<In, Out, F>
+impl<In, Out: Send + 'static, F> tonic::server::ServerStreamingService<In> for Handler<In, Out, F>
 where
     F: Future<Output = Result<Replies<Out>, Status>> + Send + 'static,
 {
@@ -102,9 +118,26 @@ where
     type Future = BoxFuture<'static, Result<Response<Replies<Out>>, Status>>;
 
     fn call(&mut self, request: tonic::Request<In>) -> Self::Future {
-        let answer = Handler::call(self, request);
-        Box::pin(async move { answer.await.map(Response::new) })
+        let (agent, token) = (self.port.agent.clone(), token(&request));
+        let replies = Handler::call(self, request);
+        Box::pin(async move {
+            require_service_write(&agent, &token).await.map_err(|error| status(&error))?;
+            let end = Box::pin(async move { revoked(&agent, &token, writes_some_service).await });
+            let replies = stream::unfold(Some((replies.await?, end)), |open| async move {
+                let (mut replies, mut end) = open?;
+                tokio::select! {
+                    biased;
+                    status = &mut end => Some((Err(status), None)),
+                    reply = replies.next() => Some((reply?, Some((replies, end)))),
+                }
+            });
+            Ok(Response::new(replies.boxed()))
+        })
     }
+}
+
+fn server<Out: Message + 'static, In: Message + Default + 'static>() -> tonic::server::Grpc<Messages<Out, In>> {
+    tonic::server::Grpc::new(Messages::new(ValueLimit::DEFAULT)).max_decoding_message_size(MAX_REQUEST_BYTES)
 }
 
 /// Answers a call with one message.
@@ -115,10 +148,15 @@ where
     F: Future<Output = Result<Out, Status>> + Send + 'static,
 {
     let handler = Handler { port, answer, types: PhantomData };
-    Box::pin(async move { tonic::server::Grpc::new(Messages::default()).unary(handler, request).await })
+    Box::pin(async move {
+        match read_request(request, MAX_REQUEST_BYTES).await {
+            Ok(request) => server().unary(handler, request).await,
+            Err(status) => status.into_http(),
+        }
+    })
 }
 
-/// Answers a call with messages that go on to come.
+/// Serves a server-streaming call. It requires `service:write` on some service, and ends when the token loses that.
 pub fn streaming<In, Out, F>(port: Port, request: Request<Incoming>, answer: fn(Call<In>) -> F) -> Answer
 where
     In: Message + Default + 'static,
@@ -126,5 +164,10 @@ where
     F: Future<Output = Result<Replies<Out>, Status>> + Send + 'static,
 {
     let handler = Handler { port, answer, types: PhantomData };
-    Box::pin(async move { tonic::server::Grpc::new(Messages::default()).server_streaming(handler, request).await })
+    Box::pin(async move {
+        match read_request(request, MAX_REQUEST_BYTES).await {
+            Ok(request) => server().server_streaming(handler, request).await,
+            Err(status) => status.into_http(),
+        }
+    })
 }

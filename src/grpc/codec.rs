@@ -1,16 +1,19 @@
 //! Messages of gRPC, for any pair of types. What cannot be read is the fault of who sent it: the codec of the library calls it ours.
 
 use prost::Message;
+use prost::bytes::Buf;
 use std::marker::PhantomData;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tribune_rpc::grpc_limits::ValueLimit;
 
 /// Encodes the first type and decodes the second.
-pub struct Messages<Out, In>(PhantomData<(Out, In)>);
+pub struct Messages<Out, In>(ValueLimit, PhantomData<(Out, In)>);
 
-impl<Out, In> Default for Messages<Out, In> {
-    fn default() -> Self {
-        Messages(PhantomData)
+impl<Out, In> Messages<Out, In> {
+    /// A codec that rejects requests with more values than `limit` allows.
+    pub fn new(limit: ValueLimit) -> Self {
+        Messages(limit, PhantomData)
     }
 }
 
@@ -21,11 +24,11 @@ impl<Out: Message + 'static, In: Message + Default + 'static> Codec for Messages
     type Decoder = Self;
 
     fn encoder(&mut self) -> Self {
-        Self::default()
+        Self::new(self.0)
     }
 
     fn decoder(&mut self) -> Self {
-        Self::default()
+        Self::new(self.0)
     }
 }
 
@@ -43,6 +46,6 @@ impl<Out, In: Message + Default> Decoder for Messages<Out, In> {
     type Error = Status;
 
     fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<In>, Status> {
-        In::decode(from).map(Some).map_err(|error| Status::invalid_argument(error.to_string()))
+        self.0.decode(&from.copy_to_bytes(from.remaining())).map(Some)
     }
 }

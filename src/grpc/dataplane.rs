@@ -155,7 +155,6 @@ fn servers(agent: &Agent, wan: bool) -> Servers {
 
 /// `ServerDiscoveryService/WatchServers`: the servers now, and again whenever they are others.
 pub async fn watch_servers(call: Call<WatchServers>) -> Result<Replies<Servers>, Status> {
-    call.may_write_some_service().await?;
     let pool = if call.message.wan { call.agent.wan() } else { Some(call.agent.lan()) };
     let pool = pool.ok_or_else(|| Status::unavailable("only servers know the servers of other datacenters"))?;
     let changes = pool.changes();
@@ -206,7 +205,6 @@ const WAIT: GoDuration = GoDuration::secs(300);
 
 /// `ConnectCAService/WatchRoots`: the roots now, and again whenever they are others.
 pub async fn watch_roots(call: Call<Nothing>) -> Result<Replies<Roots>, Status> {
-    call.may_write_some_service().await?;
     let start = Some((call, 0, None::<Roots>));
     let all = futures::stream::unfold(start, |state| async move {
         let (call, index, last) = state?;

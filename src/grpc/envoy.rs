@@ -7,16 +7,27 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use hyper::Request;
 use hyper::body::Incoming;
+use prost::Message;
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
 use tribune_acl::{Access, Authorizer, Resource};
-use tribune_agent::{Agent, ENVOY_MINORS};
+use tribune_agent::{Agent, ENVOY_MINORS, OtherProxy};
+use tribune_rpc::grpc_limits::{ValueLimit, first_message};
 use tribune_types::{Error, NodeService};
 use tribune_xds::messages::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Node};
 use tribune_xds::{Exchange, Translator};
 
 /// Largest request: a whole description of an Envoy has 60 KB, and names of 100,000 resources fit in.
 const REQUEST_LIMIT: usize = 16 << 20;
+
+/// Enough for 100,000 names each to subscribe, to unsubscribe and with versions. The nested map is `node.metadata`.
+const REQUEST_VALUES: ValueLimit = ValueLimit { max_values: 300_000, nested: &[1, 3] };
+
+/// A first request above this size is held only for [`LARGE_REQUEST_TIMEOUT`] while its proxy is not registered.
+const MAX_WAITING_REQUEST_BYTES: usize = 64 << 10;
+const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Responses that Envoy has not read yet.
 const UNREAD: usize = 8;
@@ -29,7 +40,7 @@ pub fn state_of_the_world(_agent: Agent, _request: Request<Incoming>) -> Answer 
 /// Answers an Envoy for as long as it is there.
 pub fn delta(agent: Agent, request: Request<Incoming>) -> Answer {
     Box::pin(async move {
-        let mut grpc = tonic::server::Grpc::new(Messages::default()).max_decoding_message_size(REQUEST_LIMIT);
+        let mut grpc = tonic::server::Grpc::new(Messages::new(REQUEST_VALUES)).max_decoding_message_size(REQUEST_LIMIT);
         grpc.streaming(Told(agent), request).await
     })
 }
@@ -97,33 +108,63 @@ fn node_name(node: &Node) -> Option<&str> {
     Some(name.text.as_str()).filter(|name| !name.is_empty())
 }
 
+type ResponseSender = mpsc::Sender<Result<DeltaDiscoveryResponse, Status>>;
+
+/// Waits for the registration of a proxy, which may come after its Envoy.
+async fn await_registration(proxy: &OtherProxy, first: &DeltaDiscoveryRequest) -> Result<Arc<NodeService>, Status> {
+    if first.encoded_len() <= MAX_WAITING_REQUEST_BYTES {
+        return Ok(proxy.registered().await);
+    }
+    let registration = tokio::time::timeout(LARGE_REQUEST_TIMEOUT, proxy.registered()).await;
+    registration.map_err(|_| Status::unavailable("the proxy is not registered"))
+}
+
+/// Authorizes a stream and serves it until its token is no longer valid. Nothing is read before the first check.
 async fn serve(
     agent: &Agent,
     token: &str,
     mut requests: Streaming<DeltaDiscoveryRequest>,
-    tell: &mpsc::Sender<Result<DeltaDiscoveryResponse, Status>>,
+    tell: &ResponseSender,
 ) -> Result<(), Status> {
-    let Some(first) = requests.message().await? else { return Ok(()) };
-    let node = first.node.clone().filter(|node| !node.id.is_empty());
-    let node =
-        node.ok_or_else(|| Status::invalid_argument("the first request of a stream must say whose it is: node.id"))?;
-    look_at(&node)?;
-    let refusal = |error: Error| {
-        tracing::warn!(target: "agent.envoy", proxy = node.id, error = error.text, "an Envoy is refused");
+    let denied = |proxy: Option<&str>, error: Error| {
+        tracing::warn!(target: "agent.envoy", proxy, error = error.text, "an Envoy is refused");
         call::status(&error)
     };
-    let who = agent.resolve(token).await.map_err(refusal)?;
-    let proxy = agent.proxy(&node.id, node_name(&node), token);
-    let registration = proxy.registered().await;
-    let service = service(&registration);
-    who.check(Resource::Service, Access::Write, service).map_err(refusal)?;
-    tracing::debug!(target: "agent.envoy", proxy = node.id, "an Envoy has come");
+    call::require_service_write(agent, token).await.map_err(|error| denied(None, error))?;
+    let Some(first) = first_message(requests.message()).await? else { return Ok(()) };
+    let node = first.node.as_ref().filter(|node| !node.id.is_empty());
+    let node =
+        node.ok_or_else(|| Status::invalid_argument("the first request of a stream must say whose it is: node.id"))?;
+    look_at(node)?;
+    let proxy = agent.proxy(&node.id, node_name(node), token);
+    let registration = tokio::select! {
+        registration = await_registration(&proxy, &first) => registration?,
+        status = call::revoked(agent, token, call::writes_some_service) => return Err(status),
+    };
+    let (id, service) = (&registration.id, service(&registration));
+    // resolved again, because the wait may have been long
+    let allowed = agent.resolve(token).await.and_then(|who| who.check(Resource::Service, Access::Write, service));
+    allowed.map_err(|error| denied(Some(id), error))?;
+    tracing::debug!(target: "agent.envoy", proxy = id, "an Envoy has come");
+    tokio::select! {
+        end = push_updates(agent, &proxy, id, first, requests, tell) => end,
+        status = call::revoked(agent, token, |who| is_allowed(who, service)) => Err(status),
+    }
+}
+
+/// Runs the delta xDS protocol on an authorized stream.
+async fn push_updates(
+    agent: &Agent,
+    proxy: &OtherProxy,
+    id: &str,
+    first: DeltaDiscoveryRequest,
+    mut requests: Streaming<DeltaDiscoveryRequest>,
+    tell: &ResponseSender,
+) -> Result<(), Status> {
     let follower = proxy.follow();
     let mut states = follower.state();
     let (mut exchange, mut translator) = (Exchange::default(), Translator::new(&agent.config().datacenter));
     let mut request = Some(first);
-    let refused = agent.until_refused(token, |who| !is_allowed(who, service));
-    tokio::pin!(refused);
     loop {
         if let Some(request) = request.take() {
             if request.type_url.is_empty() {
@@ -131,7 +172,7 @@ async fn serve(
             }
             if let Err(refusal) = exchange.take(request) {
                 let (kind, why) = (refusal.kind, refusal.why);
-                tracing::error!(target: "agent.envoy", proxy = node.id, ?kind, why, "Envoy does not take a change");
+                tracing::error!(target: "agent.envoy", proxy = id, ?kind, why, "Envoy does not take a change");
             }
         }
         while let Some(response) = exchange.respond() {
@@ -150,9 +191,6 @@ async fn serve(
                 }
                 let state = states.borrow_and_update().clone();
                 exchange.update(translator.translate(&state));
-            }
-            () = &mut refused => {
-                return Err(Status::permission_denied("Permission denied: the token may no longer write the service"));
             }
         }
     }

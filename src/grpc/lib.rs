@@ -12,6 +12,8 @@ mod listen;
 mod names;
 mod services;
 
+pub use services::method_paths;
+
 use tribune_agent::daemon::Frontend;
 
 /// The gRPC ports as a frontend of an agent.

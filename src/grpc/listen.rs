@@ -1,6 +1,6 @@
 //! Sockets and connections of the gRPC ports.
 
-use crate::services::{self, Port};
+use crate::services::{self, Port, Transport};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::convert::Infallible;
@@ -15,6 +15,7 @@ use tokio_rustls::rustls::server::Acceptor;
 use tribune_agent::Agent;
 use tribune_agent::listener::{Socket, Stream};
 use tribune_dns::AgentSource;
+use tribune_rpc::grpc_limits::await_preface;
 use tribune_telemetry::limits;
 use tribune_types::Result;
 use tribune_types::address_slots::{AddressSlots, Slot};
@@ -118,24 +119,31 @@ async fn connection(agent: Agent, stream: Stream, tls: bool) {
 
 async fn secured(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, tls: bool) {
     if !tls {
-        return http(agent, stream, tls).await;
+        return http(agent, stream, Transport::Plain).await;
     }
     let shaken = async {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         // other clusters ask for a name of the mesh; a reload may bring a certificate for everybody else
-        let config = agent.tls().grpc_for(hello.client_hello().server_name());
+        let (config, transport) = match agent.tls().grpc_for_peers(hello.client_hello().server_name()) {
+            Some(config) => (Some(config), Transport::PeeringTls),
+            None => (agent.tls().grpc().tls, Transport::Tls),
+        };
         let config =
             config.ok_or_else(|| io::Error::other("there is no certificate for the name that is asked for"))?;
-        hello.into_stream(config).await
+        hello.into_stream(config).await.map(|stream| (stream, transport))
     };
     match tokio::time::timeout(HANDSHAKE, shaken).await {
-        Ok(Ok(stream)) => http(agent, stream, tls).await,
+        Ok(Ok((stream, transport))) => http(agent, stream, transport).await,
         Ok(Err(error)) => tracing::debug!(target: "agent.grpc", %error, "TLS handshake error"),
         Err(_) => tracing::debug!(target: "agent.grpc", "TLS handshake timeout"),
     }
 }
 
-async fn http(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_tls: bool) {
+async fn http(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, transport: Transport) {
+    let stream = match await_preface(stream).await {
+        Ok(stream) => stream,
+        Err(error) => return tracing::debug!(target: "agent.grpc", %error, "no HTTP/2 preface"),
+    };
     let mut server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     server
         .timer(TokioTimer::new())
@@ -144,7 +152,7 @@ async fn http(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Send +
         .max_concurrent_streams(STREAMS);
     let port = Port { names: AgentSource::new(agent.clone()), agent };
     let service = service_fn(move |request| {
-        let answer = services::answer(port.clone(), request, is_tls);
+        let answer = services::answer(port.clone(), request, transport);
         async move { Ok::<_, Infallible>(answer.await) }
     });
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {

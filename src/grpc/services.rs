@@ -25,6 +25,17 @@ pub struct Port {
     pub names: AgentSource,
 }
 
+/// How a connection is secured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transport {
+    /// No TLS.
+    Plain,
+    /// TLS as configured by `tls.grpc`.
+    Tls,
+    /// TLS with the peering server name, to which `tls.grpc.verify_incoming` does not apply.
+    PeeringTls,
+}
+
 type Method = fn(Port, Request<Incoming>) -> Answer;
 
 const DISCOVERY: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
@@ -49,21 +60,30 @@ const METHODS: [(&str, &str, Method); 11] = [
     ("grpc.health.v1.Health", "Check", |port, request| unary(port, request, health::check)),
 ];
 
+/// The paths of all methods, except those of the peer stream service.
+pub fn method_paths() -> Vec<String> {
+    METHODS.iter().map(|(service, method, _)| format!("/{service}/{method}")).collect()
+}
+
 /// Whether there is such a service.
 pub fn serves(service: &str) -> bool {
     METHODS.iter().any(|(name, ..)| *name == service)
 }
 
 /// Answers a request by its path. Other clusters are served where nobody else can listen: they show secrets.
-pub async fn answer(port: Port, request: Request<Incoming>, is_tls: bool) -> Response<Body> {
+pub async fn answer(port: Port, request: Request<Incoming>, transport: Transport) -> Response<Body> {
     let (service, method) = request.uri().path().trim_start_matches('/').split_once('/').unwrap_or_default();
     if service == peerstream::NAME
-        && is_tls
+        && transport != Transport::Plain
         && port.agent.config().peering_enabled
         && let Delegate::Server(server) = port.agent.delegate()
     {
         let Ok(answer) = PeerStreams::new(Arc::new(server.clone())).call(request.map(Body::new)).await;
         return answer;
+    }
+    if transport == Transport::PeeringTls && service != peerstream::NAME {
+        return Status::permission_denied("the peering server name gives access only to the peer stream service")
+            .into_http();
     }
     match METHODS.iter().find(|(name, of_it, _)| (*name, *of_it) == (service, method)) {
         Some((.., answer)) => answer(port, request).await,

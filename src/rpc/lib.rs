@@ -14,6 +14,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateways;
+pub mod grpc_limits;
 mod joining;
 mod links;
 pub mod method;
@@ -45,4 +46,5 @@ pub use security::{Accepted, AnyStream, Plain, Security, Trust};
 pub use servers::{CallSettings, Retry, ServerAddress, Servers};
 pub use service::{Archive, Called, HealthView, Service};
 pub use snapshot::{SnapshotOp, SnapshotReply, SnapshotRequest, SnapshotResponse};
+pub use subscribe::grpc_method_paths;
 pub use tls::Secured;

@@ -102,11 +102,12 @@ impl Configurator {
         self.ports.load().grpc.clone()
     }
 
-    /// How a gRPC connection is accepted that asks for this name; none while there is no certificate.
-    pub fn grpc_for(&self, name: Option<&str>) -> Option<Arc<ServerConfig>> {
+    /// The TLS configuration for a gRPC connection whose SNI is the peering server name; none for any other name. It requests no
+    /// client certificate, so such a connection may reach only the peer stream service.
+    pub fn grpc_for_peers(&self, name: Option<&str>) -> Option<Arc<ServerConfig>> {
         let peering = self.peering.load();
         let asked = peering.as_ref().filter(|own| name.is_some_and(|name| name.eq_ignore_ascii_case(&own.name)));
-        asked.and_then(|own| own.config.clone()).or_else(|| self.grpc().tls)
+        asked.and_then(|own| own.config.clone())
     }
 
     /// How connections of the server port are accepted that ask for TLS by a byte, and whether others are.

@@ -3,6 +3,7 @@
 
 use super::feed::refusal;
 use crate::codec;
+use crate::grpc_limits::ValueLimit;
 use crate::method::*;
 use crate::service::{Called, Service};
 use bytes::{Buf, Bytes};
@@ -40,6 +41,11 @@ const CALLS: [(&str, &str, Call); 9] = [
     (ENTRIES, "GetResolvedExportedServices", |asked| Box::pin(exported_services(asked))),
     (OPERATOR, "TransferLeader", |asked| Box::pin(transfer_leader(asked))),
 ];
+
+/// The path of each call.
+pub fn paths() -> impl Iterator<Item = String> {
+    CALLS.into_iter().map(|(service, method, _)| format!("/{service}/{method}"))
+}
 
 /// A call as the gRPC library hands it over.
 pub struct Handler {
@@ -126,7 +132,7 @@ impl Answered {
 
 impl Asked {
     fn message<M: Message + Default>(&self) -> Result<M, Status> {
-        M::decode(self.message.clone()).map_err(|error| Status::invalid_argument(error.to_string()))
+        ValueLimit::DEFAULT.decode(&self.message)
     }
 
     async fn ask<M: Method>(&self, args: M::Args) -> Result<M::Reply, Status> {

@@ -1,6 +1,7 @@
 //! The events of one subject: one task follows the state, any number of subscribers share its diffs and encodings.
 
 use super::messages::{self as wire, Event, Op, Payload, ServiceHealthUpdate};
+use crate::grpc_limits::status_message;
 use crate::{HealthView, Service};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::stream::{self, StreamExt};
@@ -345,11 +346,12 @@ fn restart() -> Status {
 
 /// An error as gRPC has it.
 pub(super) fn refusal(error: Error) -> Status {
+    let message = status_message(&error.text);
     match error.kind {
-        Some(kind) if kind.is_denial() => Status::permission_denied(error.text),
+        Some(kind) if kind.is_denial() => Status::permission_denied(message),
         Some(ErrorKind::NoLeader | ErrorKind::UnknownDatacenter | ErrorKind::DatacenterAway) => {
-            Status::unavailable(error.text)
+            Status::unavailable(message)
         }
-        _ => Status::internal(error.text),
+        _ => Status::internal(message),
     }
 }

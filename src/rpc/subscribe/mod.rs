@@ -12,6 +12,7 @@ pub(super) mod messages;
 mod tests;
 
 use super::budget::Share;
+use super::grpc_limits::{MAX_REQUEST_BYTES, ValueLimit, await_preface, read_request};
 use super::security::AnyStream;
 use super::service::Service;
 use bytes::{Buf, Bytes};
@@ -22,7 +23,6 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use messages::{NamedSubject, SubscribeRequest, Topic};
 use parking_lot::Mutex;
-use prost::Message;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ use tonic::{Request, Response, Status};
 /// The method of event streams.
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
 
-/// Largest request.
-const REQUEST_LIMIT: usize = 1 << 20;
+/// Maximum subscription request. It needs no token, and its strings are held for as long as the stream is open.
+const MAX_SUBSCRIPTION_BYTES: usize = 16 << 10;
 
 /// Streams of one connection: one per service that an agent watches.
 const STREAMS: u32 = 8192;
@@ -43,6 +43,11 @@ const STREAMS: u32 = 8192;
 /// Silence on a connection before a ping, and how long its answer may take. Clients ping by themselves every 30 s.
 const PING_AFTER: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The paths of all gRPC methods of the RPC port.
+pub fn grpc_method_paths() -> Vec<String> {
+    calls::paths().chain([SUBSCRIBE.to_owned()]).collect()
+}
 
 /// Serves event streams on any number of connections.
 pub(super) struct Streams {
@@ -58,6 +63,10 @@ impl Streams {
 
     /// Serves one HTTP/2 connection until it ends.
     pub(super) async fn serve(self: Arc<Self>, stream: AnyStream, from: SocketAddr, places: Share) {
+        let stream = match await_preface(stream).await {
+            Ok(stream) => stream,
+            Err(error) => return tracing::debug!(target: "agent.server.grpc", %error, "no HTTP/2 preface"),
+        };
         let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
             .keep_alive_interval(PING_AFTER)
@@ -81,8 +90,11 @@ impl Streams {
     ) -> hyper::Response<Body> {
         if let Some(call) = calls::Handler::find(request.uri().path(), self.feeds.service(), from) {
             let Some(_place) = place else { return full() };
-            let mut grpc = tonic::server::Grpc::new(PlainCodec).max_decoding_message_size(REQUEST_LIMIT);
-            return grpc.unary(call, request).await;
+            let mut grpc = tonic::server::Grpc::new(PlainCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
+            return match read_request(request, MAX_REQUEST_BYTES).await {
+                Ok(request) => grpc.unary(call, request).await,
+                Err(status) => status.into_http(),
+            };
         }
         if request.uri().path() != SUBSCRIBE || !self.offered {
             let (service, method) = request.uri().path().trim_start_matches('/').split_once('/').unwrap_or_default();
@@ -92,8 +104,11 @@ impl Streams {
             return Status::resource_exhausted(error.text).into_http();
         }
         let Some(place) = place else { return full() };
-        let mut grpc = tonic::server::Grpc::new(PlainCodec).max_decoding_message_size(REQUEST_LIMIT);
-        grpc.server_streaming(Subscription(self, Some(place)), request).await
+        let mut grpc = tonic::server::Grpc::new(PlainCodec).max_decoding_message_size(MAX_SUBSCRIPTION_BYTES);
+        match read_request(request, MAX_SUBSCRIPTION_BYTES).await {
+            Ok(request) => grpc.server_streaming(Subscription(self, Some(place)), request).await,
+            Err(status) => status.into_http(),
+        }
     }
 
     async fn subscribe(&self, request: SubscribeRequest) -> Result<Events, Status> {
@@ -162,8 +177,7 @@ impl tonic::server::ServerStreamingService<Bytes> for Subscription {
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let (streams, place) = (self.0.clone(), self.1.take());
         Box::pin(async move {
-            let request = SubscribeRequest::decode(request.into_inner());
-            let request = request.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let request = ValueLimit::DEFAULT.decode(request.get_ref())?;
             let events = streams.subscribe(request).await?;
             let held = events.map(move |event| {
                 let _ = &place;

@@ -5,6 +5,7 @@ use super::messages::{self as wire, Event, Op, Payload};
 use super::*;
 use crate::method::{Method, PeeringTrustBundles};
 use crate::{Archive, Called, HealthView, PortLimits, SnapshotReply, SnapshotRequest, listen, service::Service};
+use prost::Message;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::AsyncWriteExt;
