@@ -9,6 +9,7 @@ use tribune_mesh::chain::DiscoveryChainResponse;
 use tribune_mesh::intention::*;
 use tribune_mesh::wire::*;
 use tribune_peering::requests::*;
+use tribune_telemetry::limits;
 use tribune_types::acl::*;
 use tribune_types::bounds::REQUEST_BYTES;
 use tribune_types::ca::{CaConfiguration, CaRequest, CaSignRequest, IndexedCaRoots, IssuedCert, SignedResponse};
@@ -18,6 +19,7 @@ use tribune_types::cluster::{
 use tribune_types::coordinate::DatacenterMap;
 use tribune_types::federation::*;
 use tribune_types::mesh::*;
+use tribune_types::msgpack;
 use tribune_types::operator::{AutopilotConfig, ClusterHealth, RaftConfiguration, UsageReport};
 use tribune_types::overview::{IndexedCheckTimes, IndexedOverview};
 use tribune_types::prepared_query::*;
@@ -51,8 +53,8 @@ macro_rules! methods {
         /// Wire names of all methods.
         pub const METHODS: &[&str] = &[$($name),*];
 
-        /// Decodes a request and encodes it again.
-        pub(super) fn recode_args(name: &str, bytes: &[u8]) -> Option<Recoded> {
+        /// Decodes a request and encodes it again, with every field. Returns `None` for an unknown method.
+        pub fn recode_args(name: &str, bytes: &[u8]) -> Option<Recoded> {
             match name {
                 $($name => Some(recode::<$args>(bytes)),)*
                 _ => None,
@@ -228,9 +230,35 @@ pub fn request_limit(method: &str) -> usize {
     if LONG.contains(&method) { super::serve::REQUEST_LIMIT } else { REQUEST_BYTES }
 }
 
+/// Memory that the values of any write may take once decoded, in bytes, in addition to the length of the request.
+const WRITE_BUDGET_BYTES: usize = 12 << 20;
+
+/// Memory that the values of any read may take once decoded, in bytes.
+const READ_BUDGET_BYTES: usize = 32 << 10;
+
+/// Further memory that a read may take for each byte of the request.
+pub const READ_EXPANSION: usize = 16;
+
+/// Decodes a request from a peer within a memory budget. A read gets less than a write, because thousands of blocking queries
+/// may hold their arguments at the same time.
+///
+/// # Errors
+/// The body is not a request of this method, or it expands to more than its budget.
+pub fn decode_request<M: Method>(body: &[u8], read: bool) -> Result<M::Args, msgpack::Error> {
+    let mut budget = WRITE_BUDGET_BYTES + body.len();
+    if read && !LONG.contains(&M::NAME) {
+        budget = budget.min(READ_BUDGET_BYTES + READ_EXPANSION * body.len());
+    }
+    msgpack::with_budget(budget, || msgpack::from_slice(body)).inspect_err(|error| {
+        if error.is_over_budget() {
+            limits::RPC_REQUEST_VALUES.exceeded();
+        }
+    })
+}
+
 /// What became of bytes that were decoded and encoded again.
-pub(super) type Recoded = std::result::Result<Vec<u8>, tribune_types::msgpack::Error>;
+pub type Recoded = std::result::Result<Vec<u8>, msgpack::Error>;
 
 fn recode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Recoded {
-    tribune_types::msgpack::from_slice::<T>(bytes).and_then(|value| tribune_types::msgpack::to_vec(&value))
+    msgpack::from_slice::<T>(bytes).and_then(|value| msgpack::to_vec(&value))
 }

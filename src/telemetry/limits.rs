@@ -79,6 +79,8 @@ limits! {
     RPC_REQUEST_BYTES = "rpc.request_bytes";
     /// Nesting of a request on the server port.
     RPC_REQUEST_DEPTH = "rpc.request_depth";
+    /// Memory that the values of an RPC request take once decoded.
+    RPC_REQUEST_VALUES = "rpc.request_values";
     /// Time from the first to the last byte of a request on the server port.
     RPC_REQUEST_TIME = "rpc.request_time";
     /// Time of a connection to the server port without a certificate, for a first one.

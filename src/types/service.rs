@@ -5,7 +5,7 @@ use super::{HealthCheck, Index, Locality, Node, Rare, StringMap};
 use crate::rare::absent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Kind of a service; the empty text is a typical service.
 pub type ServiceKind = String;
@@ -346,7 +346,7 @@ pub struct ServiceNode {
 }
 
 /// A service instance with its node and all checks that decide its health (`spec/http-api.md` 2.6).
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckServiceNode {
     /// The node.
@@ -355,4 +355,12 @@ pub struct CheckServiceNode {
     pub service: Arc<NodeService>,
     /// Node-level checks and the instance's own.
     pub checks: Vec<Arc<HealthCheck>>,
+}
+
+impl Default for CheckServiceNode {
+    /// Shares one empty node and service. The decoder uses this for omitted fields, where its budget cannot see an allocation.
+    fn default() -> Self {
+        static EMPTY: LazyLock<(Arc<Node>, Arc<NodeService>)> = LazyLock::new(Default::default);
+        CheckServiceNode { node: EMPTY.0.clone(), service: EMPTY.1.clone(), checks: Vec::new() }
+    }
 }

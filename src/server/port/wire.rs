@@ -22,6 +22,8 @@ use tribune_rpc::{
     AnyStream, Archive, Called, HealthView, Method, Service, SnapshotOp, SnapshotReply, SnapshotRequest,
 };
 use tribune_telemetry::metrics::{Counter, measure_since_labels};
+use tribune_types::bounds::NOT_STORED;
+use tribune_types::msgpack::Bounds;
 use tribune_types::requests::ServiceRequest;
 use tribune_types::{Error, Index, KvOp, KvRequest, QueryMeta, QueryOptions, Result, msgpack};
 
@@ -190,7 +192,7 @@ const SERVED: &[Row] = &[
 
 /// The read in the request of a read method.
 fn decode_read<M: ReadEndpoint>(body: &[u8]) -> Result<Box<dyn AnyRead>, Called> {
-    let args: M::Args = msgpack::from_slice(body).map_err(|error| Called::Undecodable(error.to_string()))?;
+    let args = decode_request::<M>(body, true).map_err(|error| Called::Undecodable(error.to_string()))?;
     Ok(any_read::encoded::<M>(args, &Encoding { name: "msgpack", encode: encode_rows::<M::Reply> }))
 }
 
@@ -371,15 +373,18 @@ impl Server {
         mut body: Bytes,
         encode: fn(&M::Args, &M::Reply) -> Result<Bytes>,
     ) -> Called {
-        let mut args: M::Args = match msgpack::from_slice(&body) {
+        let mut args = match decode_request::<M>(&body, is_read(M::NAME)) {
             Ok(args) => args,
             Err(error) => return Called::Undecodable(error.to_string()),
         };
         if self.address::<M>(&mut args) {
-            body = match self::encode(&args) {
-                Ok(body) => body,
-                Err(error) => return Called::Failed(error),
-            };
+            // Encoding writes out the fields that the caller omitted, so the result needs a limit too.
+            let bounds = Bounds { bytes: request_limit(M::NAME), ..Bounds::ANY };
+            let mut addressed = Vec::new();
+            if let Err(error) = msgpack::to_end_within(bounds, &mut addressed, &args) {
+                return Called::Failed(Error::bad_request(format!("{NOT_STORED}{}", error.0)));
+            }
+            body = addressed.into();
         }
         called(match self.answer_call::<M>(&args, Some(&body)).await {
             Ok(Answered::Here(reply)) => encode(&args, &reply),

@@ -1,5 +1,6 @@
 //! The deserializer: reads every form of a value, takes `nil` for the zero of any type.
 
+use super::budget::{MAP_BYTES, charge};
 use super::read::Shape;
 use super::{Bounds, Error};
 use serde::de::{self, DeserializeSeed, IntoDeserializer, Visitor};
@@ -156,6 +157,13 @@ impl<'de> Decoder<'de> {
     }
 
     fn map<V: Visitor<'de>>(&mut self, len: usize, visitor: V) -> Result<V::Value> {
+        if len > 0 {
+            charge(MAP_BYTES)?;
+        }
+        self.fields(len, visitor)
+    }
+
+    fn fields<V: Visitor<'de>>(&mut self, len: usize, visitor: V) -> Result<V::Value> {
         self.nested(|decoder| {
             let mut items = Items { decoder, left: len };
             let value = visitor.visit_map(&mut items)?;
@@ -312,9 +320,11 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
+        // Charged here as well as in its container, which sees only a pointer if the struct is boxed.
+        charge(size_of::<V::Value>())?;
         match self.token()? {
-            Token::Nil => self.map(0, visitor),
-            Token::Map(len) => self.map(len, visitor),
+            Token::Nil => self.fields(0, visitor),
+            Token::Map(len) => self.fields(len, visitor),
             Token::Array(len) => self.seq(len, visitor),
             token => mismatch(&token, "a map"),
         }
@@ -363,6 +373,7 @@ impl<'de> de::SeqAccess<'de> for &mut Items<'_, 'de> {
             return Ok(None);
         }
         self.left -= 1;
+        charge(size_of::<T::Value>())?;
         seed.deserialize(&mut *self.decoder).map(Some)
     }
 
@@ -383,6 +394,7 @@ impl<'de> de::MapAccess<'de> for &mut Items<'_, 'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
+        charge(size_of::<V::Value>())?;
         seed.deserialize(&mut *self.decoder)
     }
 

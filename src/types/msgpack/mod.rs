@@ -4,6 +4,7 @@
 //! field name); on input every newer form is read as well, `nil` is the zero of any type, and unknown fields are skipped.
 //! Nesting and lengths are bounded before anything is allocated, because the bytes come from outside.
 
+mod budget;
 mod de;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -12,6 +13,7 @@ mod ser;
 #[cfg(test)]
 mod tests;
 
+pub use budget::with_budget;
 pub use read::Shape;
 pub use read::{RECORD_LIMIT, read_value};
 
