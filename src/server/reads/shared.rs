@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tribune_acl::Authorizer;
+use tribune_rpc::method::READ_EXPANSION;
 use tribune_types::Result;
 
 /// Number of independently locked parts; a power of two.
@@ -24,6 +25,8 @@ const SHARDS: usize = 16;
 const SHARD_ENTRIES: usize = 256;
 /// Most bytes of the bodies of a shard.
 const SHARD_BYTES: usize = 4 << 20;
+/// The result of a request that takes more memory than this, in bytes, is not cached.
+const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// Making an answer of so many bytes would keep others waiting.
 const LARGE_BYTES: usize = 512 << 10;
 /// How long a method that had such an answer is expected to have more of them.
@@ -36,6 +39,8 @@ pub struct Entry {
     authorizer: Authorizer,
     read: Box<dyn AnyRead>,
     hash: u64,
+    /// Estimated memory of the request, in bytes. It counts towards the cache's size like the result.
+    request_bytes: usize,
     current: ArcSwapOption<Evaluated>,
     gate: Mutex<()>,
     started: AtomicU64,
@@ -178,6 +183,7 @@ impl Cache {
         }
         self.insert(Entry {
             authorizer: authorizer.clone(),
+            request_bytes: read.encode().map_or(usize::MAX, |body| body.len().saturating_mul(READ_EXPANSION)),
             read,
             hash,
             current: ArcSwapOption::empty(),
@@ -238,8 +244,8 @@ impl Cache {
             return;
         }
         shard.release(entry.hash);
-        if bytes <= entry.read.about().kept_bytes {
-            shard.keep(Arc::clone(entry), bytes);
+        if bytes <= entry.read.about().kept_bytes && entry.request_bytes <= MAX_REQUEST_BYTES {
+            shard.keep(Arc::clone(entry), bytes + entry.request_bytes);
         }
     }
 
