@@ -18,6 +18,8 @@ use tokio::sync::watch;
 
 /// Series with labels beyond this many are not kept, whatever labels arrive.
 const MAX_SERIES: usize = 20_000;
+/// Maximum size of the labels of one series, in bytes. Clients choose some label values, such as tags.
+const MAX_LABEL_BYTES: usize = 2 << 10;
 /// The one that has room all the same: it tells of reached bounds, this one too.
 const ALWAYS_KEPT: &str = "limits.exceeded";
 /// Silence after which a counter or distribution with labels is forgotten, unless Prometheus is to see it for longer.
@@ -204,7 +206,9 @@ impl Registry {
             return Some(series.clone());
         }
         if !labels.is_empty() {
-            if *labelled >= MAX_SERIES && name != ALWAYS_KEPT {
+            let bytes: usize =
+                labels.iter().map(|(key, value)| size_of::<(String, String)>() + key.len() + value.len()).sum();
+            if (*labelled >= MAX_SERIES || bytes > MAX_LABEL_BYTES) && name != ALWAYS_KEPT {
                 return None;
             }
             *labelled += 1;
@@ -419,6 +423,8 @@ mod tests {
     #[test]
     fn series_with_labels_are_bounded_and_those_without_are_not() {
         let registry = Registry::new();
+        assert!(registry.series(SeriesKind::Counter, "x.query", &[("tag", &"x".repeat(MAX_LABEL_BYTES))]).is_none());
+        assert!(registry.series(SeriesKind::Counter, "x.query", &[("tag", ""); 100]).is_none());
         *registry.writer.lock() = MAX_SERIES;
         assert!(registry.series(SeriesKind::Counter, "x.query", &[("service", "one-more")]).is_none());
         assert!(registry.series(SeriesKind::Counter, "client.rpc", &[]).is_some());
