@@ -166,6 +166,7 @@ async fn register(call: &mut Call<'_>) -> Result<Answer> {
 pub(super) fn checked(definition: Definition) -> Result<(NodeService, Vec<CheckType>, String)> {
     let (service, mut checks, token) = definition.split();
     refuse_invalid(&service)?;
+    validate::checks_length(&service, checks.len())?;
     for check in &mut checks {
         complete(check);
     }

@@ -8,7 +8,8 @@ use super::tables::{Tables, Writer};
 use super::watch::Space;
 use std::sync::Arc;
 use tribune_types::same::same_check;
-use tribune_types::{HealthCheck, Index, Session};
+use tribune_types::validate::CheckBudget;
+use tribune_types::{Error, HealthCheck, Index, Session};
 
 /// Type of a check that follows the sessions of its name.
 const SESSION_CHECK: &str = "session";
@@ -26,6 +27,17 @@ impl Tables {
 }
 
 impl Writer {
+    /// Charges what a check copies from its service. This happens when the entry is applied, because the service can change
+    /// between the leader's validation and the commit.
+    pub fn charge_check(&self, budget: &mut CheckBudget, check: &HealthCheck) -> tribune_types::Result<()> {
+        match self.tables.service(&check.node, &check.service_id) {
+            Some(service) if !budget.charge(service, 1) => {
+                Err(Error::new("Names and tags of the services are too long for this many checks in one request"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Inserts or changes a check; the caller's indexes are ignored.
     pub fn ensure_check(&mut self, check: &HealthCheck) -> Result<(), String> {
         let mut row = HealthCheck { peer_name: self.peer.clone(), ..check.clone() };

@@ -3,6 +3,7 @@
 use super::nodes::request_node;
 use super::tables::Writer;
 use std::sync::Arc;
+use tribune_types::validate::CheckBudget;
 use tribune_types::{DeregisterRequest, HealthCheck, RegisterRequest};
 
 impl Writer {
@@ -16,7 +17,9 @@ impl Writer {
             self.ensure_service(&request.node, service)
                 .map_err(|reason| format!("failed inserting service: {reason}"))?;
         }
+        let mut budget = CheckBudget::default();
         for check in request_checks(request) {
+            self.charge_check(&mut budget, check).map_err(|error| format!("failed inserting check: {}", error.text))?;
             self.register_check(&request.node, check)?;
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tribune_types::txn::{
     CatalogVerb, TxnCheckOp, TxnError, TxnKvOp, TxnNodeOp, TxnOp, TxnResponse, TxnResult, TxnServiceOp,
 };
+use tribune_types::validate::CheckBudget;
 use tribune_types::{Blob, DirEntry, KvOp, Node};
 
 type Results = Result<Vec<TxnResult>, String>;
@@ -22,8 +23,9 @@ impl Writer {
     pub fn txn(&mut self, ops: &[TxnOp]) -> TxnResponse {
         let mut results = Vec::new();
         let mut errors = Vec::new();
+        let mut budget = CheckBudget::default();
         for (op_index, op) in ops.iter().enumerate() {
-            match self.txn_op(op) {
+            match self.txn_op(op, &mut budget) {
                 Ok(mut more) => results.append(&mut more),
                 Err(what) => errors.push(TxnError { op_index, what }),
             }
@@ -35,12 +37,12 @@ impl Writer {
         }
     }
 
-    fn txn_op(&mut self, op: &TxnOp) -> Results {
+    fn txn_op(&mut self, op: &TxnOp, budget: &mut CheckBudget) -> Results {
         match op {
             TxnOp { kv: Some(op), .. } => self.txn_kv(op),
             TxnOp { node: Some(op), .. } => self.txn_node(op),
             TxnOp { service: Some(op), .. } => self.txn_service(op),
-            TxnOp { check: Some(op), .. } => self.txn_check(op),
+            TxnOp { check: Some(op), .. } => self.txn_check(op, budget),
             TxnOp { session: Some(op), .. } if op.verb == CatalogVerb::Delete => {
                 self.delete_session(&op.session.id);
                 Ok(Vec::new())
@@ -172,7 +174,10 @@ impl Writer {
         }
     }
 
-    fn txn_check(&mut self, op: &TxnCheckOp) -> Results {
+    fn txn_check(&mut self, op: &TxnCheckOp, budget: &mut CheckBudget) -> Results {
+        if matches!(op.verb, CatalogVerb::Set | CatalogVerb::Cas) {
+            self.charge_check(budget, &op.check).map_err(|error| error.text)?;
+        }
         let (node, id, index) = (&op.check.node, &op.check.check_id, op.check.modify_index);
         match op.verb {
             CatalogVerb::Get => {}

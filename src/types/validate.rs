@@ -83,10 +83,41 @@ pub fn repeated_bytes(service: &NodeService) -> usize {
 /// # Errors
 /// 400.
 pub fn checks_length(service: &NodeService, checks: usize) -> Result<()> {
-    if repeated_bytes(service).saturating_mul(checks) > REQUEST_BYTES {
+    if !CheckBudget::default().charge(service, checks) {
         return Err(Error::bad_request(format!("Name and tags of the service are too long for {checks} checks")));
     }
     Ok(())
+}
+
+/// Rejects a registration whose checks would together copy more of the node's name than a request may contain.
+///
+/// # Errors
+/// 400.
+pub fn node_checks_length(node: &str, checks: usize) -> Result<()> {
+    if node.len().saturating_mul(checks) > REQUEST_BYTES {
+        return Err(Error::bad_request(format!("Name of the node is too long for {checks} checks")));
+    }
+    Ok(())
+}
+
+/// Limits what the checks of one write copy from their services. Every stored check holds its service's name and tags.
+#[derive(Debug, Default)]
+pub struct CheckBudget {
+    bytes: usize,
+    tags: usize,
+}
+
+impl CheckBudget {
+    /// Maximum number of copied tags. Counted apart from their bytes, since an empty tag takes memory too.
+    const MAX_TAGS: usize = 1 << 18;
+
+    /// Adds `checks` checks of `service` and returns whether the total is still within the budget.
+    pub fn charge(&mut self, service: &NodeService, checks: usize) -> bool {
+        let tags = service.tags.as_ref().map_or(0, Vec::len);
+        self.bytes = self.bytes.saturating_add(repeated_bytes(service).saturating_mul(checks));
+        self.tags = self.tags.saturating_add(tags.saturating_mul(checks));
+        self.bytes <= REQUEST_BYTES && self.tags <= Self::MAX_TAGS
+    }
 }
 
 /// True for the addresses that mean "any".
