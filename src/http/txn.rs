@@ -14,16 +14,13 @@ use tribune_telemetry::limits as exceeded;
 use tribune_types::bounds::VALUE_BYTES;
 use tribune_types::txn::{
     CatalogVerb, TxnCheckOp, TxnError, TxnKvOp, TxnNodeOp, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest,
-    TxnResponse, TxnServiceOp,
+    TxnResponse, TxnServiceOp, check_op_count,
 };
 use tribune_types::{Blob, DirEntry, Error, HealthCheck, KvOp, Node, NodeService, QueryMeta, Result};
 
 routes! {
     "/v1/txn" "PUT" txn, READ;
 }
-
-/// Most operations of a transaction.
-const MAX_OPS: usize = 128;
 
 /// An operation of the body.
 #[derive(Default, Deserialize)]
@@ -159,11 +156,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Answer> {
     })?;
     let ops: Vec<Op> = decode::decode(&body, &bodies::TXN)
         .map_err(|reason| Error::bad_request(format!("Failed to parse body: {}", call::noted(reason))))?;
-    if ops.len() > MAX_OPS {
-        exceeded::TXN_OPERATIONS.exceeded();
-        let text = format!("Transaction contains too many operations ({} > {MAX_OPS})", ops.len());
-        return Err(Error::with_status(413, text));
-    }
+    check_op_count(ops.len()).inspect_err(|_| exceeded::TXN_OPERATIONS.exceeded())?;
     let mut plan = Plan::default();
     for mut op in ops {
         if let Some(node) = op.node.as_mut().map(|row| &mut row.row.node)

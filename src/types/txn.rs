@@ -6,6 +6,21 @@ use serde::de::value::{Error as ValueError, StrDeserializer};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+/// Maximum number of operations in a transaction.
+pub const MAX_OPS: usize = 128;
+
+/// Rejects a transaction with more than [`MAX_OPS`] operations.
+///
+/// # Errors
+/// 413 with Consul's message.
+pub fn check_op_count(ops: usize) -> crate::Result<()> {
+    if ops > MAX_OPS {
+        let message = format!("Transaction contains too many operations ({ops} > {MAX_OPS})");
+        return Err(crate::Error::with_status(413, message));
+    }
+    Ok(())
+}
+
 /// Verb of a node, service or check operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -2,20 +2,30 @@
 
 use crate::endpoints::kvs::{Precheck, RAFT_APPLY, precheck as precheck_kv};
 use crate::endpoints::owners::Owners;
+use crate::port::wire;
+use crate::routing::consistency::Consistency;
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
-use tribune_state::{Command, Outcome, Snapshot, WatchSet, absent};
+use tribune_state::{Command, Outcome, Snapshot, WatchSet, absent, is_write};
+use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Sample;
 use tribune_types::requests::shown_index;
 use tribune_types::txn::{
-    CatalogVerb, TxnError, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse, TxnResult,
+    CatalogVerb, TxnError, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse, TxnResult, check_op_count,
 };
 use tribune_types::validate;
 use tribune_types::{Error, HealthCheck, KvOp, Result};
+
+/// Maximum number of `get-tree` operations in a transaction that cover the same key.
+const MAX_OVERLAP: usize = 4;
+
+/// Maximum size of the results that repeat an earlier result of the same transaction, in bytes.
+const MAX_REPEATED_BYTES: usize = 4 << 20;
 
 static APPLY: Sample = Sample::new("txn.apply");
 static READ: Sample = Sample::new("txn.read");
@@ -24,6 +34,7 @@ impl Endpoint for TxnApply {
     fn serve(server: &Server, mut args: TxnRequest) -> BoxFuture<'_, Result<TxnResponse>> {
         Box::pin(async move {
             let start = Instant::now();
+            check_size(&args.ops)?;
             let authorizer = server.resolve(&args.token).await?;
             let owners = Owners { state: &server.store().snapshot(), who: &authorizer };
             let errors = precheck(server, &owners, &mut args.ops);
@@ -32,6 +43,15 @@ impl Endpoint for TxnApply {
             }
             if let Some(failed) = fail_hidden(&owners, &args.ops) {
                 return Ok(failed);
+            }
+            if !args.ops.iter().any(|op| changes_state(owners.state, op)) {
+                // No write permission has been checked, so nothing may enter the log.
+                server.admit(Consistency::Quorum).await?;
+                let state = server.store().snapshot();
+                return evaluate(&Owners { state: &state, who: &authorizer }, &args.ops, Snapshot::txn_try);
+            }
+            if args.ops.iter().filter(|op| returns_rows(op)).count() > MAX_OVERLAP {
+                evaluate(&owners, &args.ops, Snapshot::txn_try)?;
             }
             args.token.clear();
             let outcome = server.apply(Command::Txn(args), RAFT_APPLY).await;
@@ -51,20 +71,74 @@ impl Endpoint for TxnRead {
     fn serve(server: &Server, mut args: TxnReadRequest) -> BoxFuture<'_, Result<TxnReadResponse>> {
         Box::pin(async move {
             let start = Instant::now();
+            check_size(&args.ops)?;
             let authorizer = server.resolve(&args.query.token).await?;
             let owners = Owners { state: &server.store().snapshot(), who: &authorizer };
             let errors = precheck(server, &owners, &mut args.ops);
-            let mut response = match errors.is_empty() {
-                true => fail_hidden(&owners, &args.ops).unwrap_or_else(|| owners.state.txn_read(&args.ops)),
+            let response = match errors.is_empty() {
+                true => evaluate(&owners, &args.ops, Snapshot::txn_read)?,
                 false => TxnResponse { results: None, errors: Some(errors) },
             };
-            permit(&authorizer, &mut response.results);
             READ.since(start);
             let filtered = !args.ops.iter().all(|op| sees_all(&authorizer, op));
             let meta = server.meta(shown_index(0), filtered, &args.query.token);
             Ok(TxnReadResponse { results: response.results, errors: response.errors, meta })
         })
     }
+}
+
+/// Rejects a transaction with too many operations, or one that lists the same keys again and again.
+fn check_size(ops: &[TxnOp]) -> Result<()> {
+    check_op_count(ops.len()).inspect_err(|_| limits::TXN_OPERATIONS.exceeded())?;
+    let trees = ops.iter().filter_map(|op| op.kv.as_ref()).filter(|op| op.verb == KvOp::GetTree);
+    let prefixes: Vec<&str> = trees.map(|op| op.dir_ent.key.as_str()).collect();
+    if prefixes.iter().any(|inner| prefixes.iter().filter(|outer| inner.starts_with(**outer)).count() > MAX_OVERLAP) {
+        let message = format!("Transaction contains more than {MAX_OVERLAP} get-tree operations for the same keys");
+        return Err(Error::with_status(413, message));
+    }
+    Ok(())
+}
+
+/// Returns whether an operation can change the state. Deleting an unknown session cannot, and needs no permission.
+fn changes_state(state: &Snapshot, op: &TxnOp) -> bool {
+    match op {
+        TxnOp { kv: None, node: None, service: None, check: None, session: Some(op), .. } => {
+            state.session(&mut WatchSet::none(), &op.session.id).1.is_some()
+        }
+        _ => is_write(op),
+    }
+}
+
+/// Returns whether an operation's result contains stored data that the request does not.
+fn returns_rows(op: &TxnOp) -> bool {
+    match &op.kv {
+        Some(op) => matches!(op.verb, KvOp::Get | KvOp::GetOrEmpty | KvOp::GetTree),
+        None => !is_write(op),
+    }
+}
+
+/// Runs a transaction on a snapshot, without changing the state, and returns what the caller may see of it.
+///
+/// # Errors
+/// 413 if the results repeat more than [`MAX_REPEATED_BYTES`].
+fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> TxnResponse) -> Result<TxnResponse> {
+    let mut response = fail_hidden(owners, ops).unwrap_or_else(|| run(owners.state, ops));
+    permit(owners.who, &mut response.results);
+    fn address<T>(row: &Option<Arc<T>>) -> Option<usize> {
+        row.as_ref().map(|row| Arc::as_ptr(row).addr())
+    }
+    let (mut seen, mut repeated_bytes) = (HashSet::new(), 0);
+    for result in response.results.iter().flatten() {
+        let row = address(&result.kv).or(address(&result.node)).or(address(&result.service)).or(address(&result.check));
+        if !seen.insert(row) {
+            repeated_bytes += wire::encode(result)?.len();
+        }
+        if repeated_bytes > MAX_REPEATED_BYTES {
+            let message = format!("Transaction reads the same data repeatedly (more than {MAX_REPEATED_BYTES} bytes)");
+            return Err(Error::with_status(413, message));
+        }
+    }
+    Ok(response)
 }
 
 /// Everything that can be refused before the log: all refusals, each with the position of its operation.
@@ -79,6 +153,9 @@ fn precheck(server: &Server, owners: &Owners<'_>, ops: &mut [TxnOp]) -> Vec<TxnE
 fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<()> {
     if let Some(refusal) = &op.unknown {
         return Err(Error::new(refusal.clone()));
+    }
+    if let TxnOp { kv: None, node: None, service: None, check: None, session: None, .. } = op {
+        return Err(Error::new("no operation specified"));
     }
     if let Some(op) = &op.kv {
         return match precheck_kv(server, owners.who, op.verb, &op.dir_ent)? {
