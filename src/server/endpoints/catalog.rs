@@ -6,14 +6,14 @@ use crate::mesh::complete;
 use crate::peering::of_peer;
 use crate::{AnsweredBy, Endpoint, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::Command;
 use tribune_telemetry::metrics::{Sample, counter_labels, has_counter};
-use tribune_types::name::is_same;
+use tribune_types::name::{folded, is_same};
 use tribune_types::requests::*;
 use tribune_types::validate;
 use tribune_types::{
@@ -33,7 +33,14 @@ impl Endpoint for CatalogRegister {
                 return Err(Error::new("cannot register requests with PeerName in them"));
             }
             prepare(&mut args)?;
-            vet_register(&args, &Owners { state: &server.store().snapshot(), who: &authorizer })?;
+            let state = server.store().snapshot();
+            vet_register(&args, &Owners { state: &state, who: &authorizer })?;
+            let is_empty = args.service.is_none() && args.checks.iter().flatten().next().is_none();
+            if is_empty && !authorizer.allows(Resource::Node, Access::Write, &args.node) {
+                // It passed only because it leaves the node as it is. Consul accepts that too, but it needs no log entry.
+                return Ok(());
+            }
+            drop(state);
             check_service_meta(&args)?;
             args.token.clear();
             server.config().datacenter.clone_into(&mut args.datacenter);
@@ -57,6 +64,7 @@ fn prepare(args: &mut RegisterRequest) -> Result<()> {
     let mut checks = args.checks.take().unwrap_or_default();
     checks.extend(args.check.take());
     args.service.iter().try_for_each(|service| validate::checks_length(service, checks.len()))?;
+    validate::node_checks_length(&args.node, checks.len())?;
     for check in &mut checks {
         validate::fill_check(Arc::make_mut(check), &args.node);
     }
@@ -212,13 +220,10 @@ impl ReadEndpoint for CatalogListServices {
         cx.permit(&mut rows, all, |who, row| readable(who, &row.service_name));
         cx.filter::<ServiceNode, _>(&args.query.filter, &mut rows)?;
         let mut services = ServiceTags::new();
-        for row in rows {
-            let tags = services.entry(row.service_name).or_default();
-            for tag in row.service_tags {
-                if !tags.contains(&tag) {
-                    tags.push(tag);
-                }
-            }
+        let mut seen = HashSet::new();
+        for row in &rows {
+            let new = row.service_tags.iter().filter(|tag| seen.insert((&row.service_name, *tag)));
+            services.entry(row.service_name.clone()).or_default().extend(new.cloned());
         }
         Ok(IndexedServices { services, meta: at(index) })
     }
@@ -229,7 +234,11 @@ pub(crate) fn wanted_tags(args: &ServiceRequest) -> Vec<String> {
     match (args.tag_filter, args.service_tags.is_empty(), args.service_tag.is_empty()) {
         (false, _, _) | (true, true, true) => Vec::new(),
         (true, true, false) => vec![args.service_tag.clone()],
-        (true, false, _) => args.service_tags.clone(),
+        // Without duplicates, matching an instance ends after as many tags as it has.
+        (true, false, _) => {
+            let distinct: BTreeSet<_> = args.service_tags.iter().map(|tag| folded(tag)).collect();
+            distinct.into_iter().map(String::from).collect()
+        }
     }
 }
 
@@ -322,7 +331,7 @@ impl ReadEndpoint for CatalogServiceNodes {
             who.allows(Resource::Node, Access::Read, &row.node) && may_see_service(who, &row.service_name)
         });
         if args.merge_central_config {
-            complete(cx, &mut index, &mut rows);
+            complete(cx, &mut index, &mut rows)?;
         }
         cx.filter::<ServiceNode, _>(&args.query.filter, &mut rows)?;
         sort_by_distance(cx, &args.source, &mut rows, |row| &row.node);
@@ -356,7 +365,7 @@ fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result
     let all = cx.reads_all(Resource::Service);
     cx.permit(&mut services, all, |who, service| who.allows(Resource::Service, Access::Read, &service.service));
     if args.merge_central_config {
-        complete(cx, &mut index, &mut services);
+        complete(cx, &mut index, &mut services)?;
     }
     cx.filter::<NodeService, _>(&args.query.filter, &mut services)?;
     Ok((index, Some((node, services))))
