@@ -7,6 +7,9 @@ use std::str::CharIndices;
 /// Deepest nesting of an expression.
 const MAX_DEPTH: u32 = 32;
 
+/// Maximum number of operators in a string. Each one adds a level to the tree, which is evaluated and dropped recursively.
+const MAX_OPERATORS: u32 = 64;
+
 /// Everything that is not an expression reads like this.
 const SYNTAX: &str = "parse error: syntax error";
 
@@ -55,7 +58,7 @@ impl Text {
     /// # Errors
     /// What is wrong with it.
     pub fn parse(source: &str) -> Result<Text, String> {
-        let mut parser = Parser { rest: source.char_indices().peekable(), source, depth: 0 };
+        let mut parser = Parser { rest: source.char_indices().peekable(), source, depth: 0, operators: 0 };
         parser.text(None).ok_or_else(|| SYNTAX.to_owned())
     }
 
@@ -79,6 +82,7 @@ struct Parser<'a> {
     rest: Peekable<CharIndices<'a>>,
     source: &'a str,
     depth: u32,
+    operators: u32,
 }
 
 impl Parser<'_> {
@@ -162,6 +166,10 @@ impl Parser<'_> {
         let mut node = operand(self)?;
         while let Some(operator) = self.peek().filter(|letter| operators.contains(letter)) {
             self.rest.next();
+            self.operators += 1;
+            if self.operators > MAX_OPERATORS {
+                return None;
+            }
             node = Node::Arithmetic(Box::new(node), operator, Box::new(operand(self)?));
         }
         Some(node)

@@ -58,6 +58,17 @@ fn is_id(text: &str) -> bool {
 }
 
 impl Tables {
+    fn check_query_session(&self, definition: &PreparedQuery) -> Result<()> {
+        let session = &definition.session;
+        if session.is_empty() {
+            return Ok(());
+        }
+        if let Some(why) = id_error(session) {
+            return Err(Error::new(format!("invalid session: {why}")));
+        }
+        self.session(session).map(drop).ok_or_else(|| Error::new(format!("invalid session {session:?}")))
+    }
+
     /// A row by id.
     fn query(&self, id: &str) -> Option<&Arc<Query>> {
         self.queries.get(&join(&[id])).map(|slot| &slot.value)
@@ -86,14 +97,7 @@ impl Writer {
         }
         let existing = self.tables.query(&definition.id).cloned();
         self.check_query_name(definition)?;
-        if !definition.session.is_empty() {
-            if let Some(why) = id_error(&definition.session) {
-                return Err(format!("invalid session: {why}"));
-            }
-            if self.tables.session(&definition.session).is_none() {
-                return Err(format!("invalid session {:?}", definition.session));
-            }
-        }
+        self.tables.check_query_session(definition).map_err(|error| error.text)?;
         let create_index = existing.as_ref().map_or(self.index, |row| row.definition.create_index);
         let row = Query::new(PreparedQuery { create_index, modify_index: self.index, ..definition.clone() });
         if let Some(Err(why)) = &row.template {
@@ -178,6 +182,14 @@ impl Snapshot {
     fn query_index(&self, ws: &mut WatchSet) -> Index {
         ws.depend_tables(&[Table::PreparedQueries]);
         self.tables().indexes.table(Table::PreparedQueries)
+    }
+
+    /// Checks that the session a query is bound to exists.
+    ///
+    /// # Errors
+    /// `invalid session ...`.
+    pub fn check_query_session(&self, definition: &PreparedQuery) -> Result<()> {
+        self.tables().check_query_session(definition)
     }
 
     /// A definition by id.

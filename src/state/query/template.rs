@@ -9,6 +9,12 @@ use tribune_types::prepared_query::ServiceQuery;
 /// The only type there is.
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
+/// Maximum total length of a template's strings that contain expressions, in bytes.
+const MAX_EXPRESSION_BYTES: usize = 16 << 10;
+
+/// Maximum length of the name and segment that a template is rendered for, in bytes. Each expression may copy them.
+const MAX_NAME_BYTES: usize = 1 << 10;
+
 /// A definition whose texts are parsed.
 #[derive(Clone, Debug)]
 pub struct Template {
@@ -51,8 +57,12 @@ impl Template {
         if query.template.kind != NAME_PREFIX_MATCH {
             return Err(format!("Bad Template.Type '{}'", query.template.kind));
         }
-        let mut texts = Vec::new();
+        let (mut texts, mut expression_bytes) = (Vec::new(), 0);
         visit(&mut query.service.clone(), &mut |path, text| {
+            expression_bytes += if text.contains("${") { text.len() } else { 0 };
+            if expression_bytes > MAX_EXPRESSION_BYTES {
+                return Err(format!("Bad format in Service{path}: expressions exceed {MAX_EXPRESSION_BYTES} bytes"));
+            }
             let parsed = Text::parse(text).map_err(|why| format!("Bad format '{text}' in Service{path}: {why}"))?;
             texts.push(parsed);
             Ok(())
@@ -71,6 +81,9 @@ impl Template {
     /// # Errors
     /// `Bad evaluation ...`.
     pub fn render(&self, query: &PreparedQuery, name: &str, segment: &str) -> Result<PreparedQuery, String> {
+        if name.len().max(segment.len()) > MAX_NAME_BYTES {
+            return Err(format!("Bad evaluation: name or segment is longer than {MAX_NAME_BYTES} bytes"));
+        }
         let captures = self.regexp.as_ref().and_then(|regexp| regexp.captures(name));
         let group = |group: Option<regex::Match<'_>>| group.map_or_else(String::new, |group| group.as_str().to_owned());
         let groups = captures.map(|captures| captures.iter().map(group).collect()).unwrap_or_default();
@@ -146,6 +159,19 @@ mod tests {
         assert_eq!(rendered.service.failover.datacenters, list(&["dc-db"]));
         assert_eq!(rendered.service.node_meta.expect("kept")["${name.full}"], "geo-");
         assert_eq!(rendered.name, "geo-");
+    }
+
+    #[test]
+    fn expressions_and_names_are_limited() {
+        let compile = |service: &str| Template::compile(&query("t", service, ""));
+        let sum = |operators: usize| format!("${{1{}}}", "+1".repeat(operators));
+        assert!(compile(&sum(64)).is_ok());
+        assert!(compile(&sum(8000)).is_err(), "a tree of this depth overflows the stack");
+        assert!(compile(&"${name.full}".repeat(2000)).is_err_and(|why| why.contains("expressions exceed")));
+        let definition = query("t", "${name.full}", "");
+        let template = Template::compile(&definition).expect("valid");
+        assert!(template.render(&definition, &"t".repeat(MAX_NAME_BYTES), "").is_ok());
+        assert!(template.render(&definition, &"t".repeat(MAX_NAME_BYTES + 1), "").is_err());
     }
 
     #[test]

@@ -6,9 +6,9 @@ use crate::peering::abroad;
 use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
 use rand::seq::SliceRandom;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
-use tribune_acl::{Access, Resource};
+use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::{Snapshot, WatchSet};
 use tribune_telemetry::metrics::Sample;
@@ -72,9 +72,9 @@ async fn look(
     token: &str,
 ) -> Result<PreparedQueryExecuteResponse> {
     let authorizer = server.resolve(if query.token.is_empty() { token } else { &query.token }).await?;
-    let mut nodes = found_here(state, &query.service, connect);
+    super::check_lists(&query.service)?;
     let authorizer = if query.service.peer.is_empty() { authorizer } else { abroad(&authorizer) };
-    nodes.retain(|row| may_see_instance(&authorizer, row));
+    let mut nodes = found_here(state, &authorizer, &query.service, connect);
     let all = |resource| authorizer.allows_all(resource, Access::Read);
     let service = authorizer.allows(Resource::Service, Access::Read, &query.service.service);
     let filtered = !(all(Resource::Node) && if connect { all(Resource::Service) } else { service });
@@ -94,7 +94,7 @@ async fn look(
     })
 }
 
-fn found_here(state: &Snapshot, service: &ServiceQuery, connect: bool) -> Vec<CheckServiceNode> {
+fn found_here(state: &Snapshot, who: &Authorizer, service: &ServiceQuery, connect: bool) -> Vec<CheckServiceNode> {
     if service.failover.skip_local_datacenter {
         return Vec::new();
     }
@@ -111,7 +111,8 @@ fn found_here(state: &Snapshot, service: &ServiceQuery, connect: bool) -> Vec<Ch
     let wanted_meta = service.service_meta.as_ref().unwrap_or(&none);
     nodes.retain(|row| {
         let own = row.service.meta.as_ref().unwrap_or(&none);
-        (service.include_all || is_healthy(&row.checks, service))
+        may_see_instance(who, row)
+            && (service.include_all || is_healthy(&row.checks, service))
             && wanted_meta.iter().all(|(key, value)| own.get(key) == Some(value))
             && has_tags(row.service.tags.as_deref().unwrap_or_default(), service.tags.as_deref().unwrap_or_default())
     });
@@ -129,7 +130,11 @@ fn is_healthy(checks: &[impl AsRef<HealthCheck>], service: &ServiceQuery) -> boo
 
 /// The instance has all wanted tags and none of those that are wanted absent.
 fn has_tags(own: &[String], wanted: &[String]) -> bool {
-    let has = |tag: &str| own.iter().any(|own| own.to_lowercase() == tag.to_lowercase());
+    if wanted.is_empty() {
+        return true;
+    }
+    let own: HashSet<String> = own.iter().map(|tag| tag.to_lowercase()).collect();
+    let has = |tag: &str| own.contains(&tag.to_lowercase());
     wanted.iter().filter(|tag| !tag.is_empty()).all(|tag| match tag.strip_prefix('!') {
         Some(unwanted) => !has(unwanted),
         None => has(tag),

@@ -18,6 +18,9 @@ use tribune_types::secret::REDACTED;
 use tribune_types::validate;
 use tribune_types::{Error, GoDuration, Result};
 
+/// Maximum length of each list in a query.
+const MAX_LIST_ELEMENTS: usize = 256;
+
 static APPLY: Sample = Sample::new("prepared-query.apply");
 static EXPLAIN: Sample = Sample::new("prepared-query.explain");
 
@@ -68,6 +71,8 @@ impl Endpoint for PreparedQueryApply {
             }
             if args.op != PreparedQueryOp::Delete {
                 validate_query(query).map_err(|error| error.prefixed("Invalid prepared query: "))?;
+                // The session is the only credential for a query without a name.
+                server.store().snapshot().check_query_session(query).map_err(|error| error.prefixed(RAFT_APPLY))?;
             }
             let id = query.id.clone();
             args.token.clear();
@@ -100,6 +105,7 @@ fn validate_query(query: &PreparedQuery) -> Result<()> {
         )));
     }
     let service = &query.service;
+    check_lists(service)?;
     if service.service.is_empty() {
         return Err(Error::new("Must provide a Service name to query"));
     }
@@ -119,6 +125,20 @@ fn validate_query(query: &PreparedQuery) -> Result<()> {
         return Err(Error::new(error));
     }
     check_ttl(&query.dns.ttl)
+}
+
+/// Rejects lists that would make each execution expensive: they are searched for every instance, or cause a call per element.
+fn check_lists(service: &ServiceQuery) -> Result<()> {
+    let lengths = [
+        ("Tags", service.tags.as_ref().map(Vec::len)),
+        ("IgnoreCheckIDs", service.ignore_check_ids.as_ref().map(Vec::len)),
+        ("Failover.Datacenters", service.failover.datacenters.as_ref().map(Vec::len)),
+        ("Failover.Targets", service.failover.targets.as_ref().map(Vec::len)),
+    ];
+    match lengths.into_iter().find(|(_, length)| *length > Some(MAX_LIST_ELEMENTS)) {
+        Some((name, _)) => Err(Error::new(format!("{name} has more than {MAX_LIST_ELEMENTS} elements"))),
+        None => Ok(()),
+    }
 }
 
 fn check_ttl(ttl: &str) -> Result<()> {
