@@ -10,14 +10,21 @@ mod tokens;
 
 pub use tokens::TokenFilter;
 
-use super::key::join;
+use super::key::{join, lower};
 use super::radix::Slot;
 use super::tables::{Rows, Tables};
 use super::watch::Space;
 use super::{Snapshot, WatchSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use tribune_types::Index;
 use tribune_types::acl::{AclLink, AclPolicy, AclRole, AclToken, AuthMethod, BindingRule};
+
+/// Iterates over the distinct IDs of a batch read, in order. A repeated ID would repeat its row in the response.
+fn distinct(ids: &[String]) -> impl Iterator<Item = &String> {
+    let mut seen = HashSet::new();
+    ids.iter().filter(move |id| seen.insert(lower(id)))
+}
 
 /// The part of the tables that belongs to access control.
 #[derive(Clone, Default)]

@@ -131,7 +131,7 @@ impl Snapshot {
 
     /// Policies by id, those of the list that exist.
     pub fn acl_policies_of(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclPolicy>>) {
-        let rows = ids.iter().filter_map(|id| self.acl_policy(ws, id).1).collect();
+        let rows = super::distinct(ids).filter_map(|id| self.acl_policy(ws, id).1).collect();
         (self.policy_index(ws), rows)
     }
 

@@ -151,7 +151,7 @@ impl Snapshot {
 
     /// Roles by id, those of the list that exist.
     pub fn acl_roles_of(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclRole>>) {
-        let rows = ids.iter().filter_map(|id| self.acl_role(ws, id).1).collect();
+        let rows = super::distinct(ids).filter_map(|id| self.acl_role(ws, id).1).collect();
         (self.role_index(ws), rows)
     }
 }

@@ -283,7 +283,7 @@ impl Snapshot {
 
     /// Tokens by accessor, those of the list that exist.
     pub fn acl_tokens_of(&self, ws: &mut WatchSet, accessors: &[String]) -> (Index, Vec<Arc<AclToken>>) {
-        let rows = accessors.iter().filter_map(|accessor| self.acl_token(ws, accessor).1).collect();
+        let rows = super::distinct(accessors).filter_map(|accessor| self.acl_token(ws, accessor).1).collect();
         (self.token_index(ws), rows)
     }
 
