@@ -15,6 +15,9 @@ use tribune_types::acl::{
 };
 use tribune_types::{Error, ErrorKind, GoDuration, Result, StringMap, go_quote};
 
+/// Maximum length of a bearer token, which has to be parsed before the caller is known.
+const MAX_BEARER_TOKEN_BYTES: usize = 128 << 10;
+
 static LOGIN: Sample = Sample::new("acl.login");
 static LOGOUT: Sample = Sample::new("acl.logout");
 
@@ -24,6 +27,9 @@ impl Endpoint for AclLogin {
             check_tokens(server)?;
             let _timer = LOGIN.timer();
             let auth = args.auth.ok_or_else(|| Error::new("Invalid Login request: Missing auth parameters"))?;
+            if auth.bearer_token.len() > MAX_BEARER_TOKEN_BYTES {
+                return Err(Error::bad_request(format!("BearerToken is longer than {MAX_BEARER_TOKEN_BYTES} bytes")));
+            }
             let state = server.store().snapshot();
             let method = state.acl_auth_method(&mut WatchSet::none(), &auth.auth_method).1;
             let unknown = || {
