@@ -24,6 +24,9 @@ pub const DOCUMENT_BYTES: usize = 2 << 20;
 /// Most values in a JSON body: each takes some hundred bytes of memory, however short it is written.
 pub const DOCUMENT_VALUES: usize = 1 << 16;
 
+/// Maximum number of objects in a JSON body that become structs. An empty object is two bytes; its struct can be a kilobyte.
+pub const DOCUMENT_STRUCTS: usize = 4096;
+
 /// Longest request on the server port, but for keys and transactions.
 pub const REQUEST_BYTES: usize = 4 << 20;
 

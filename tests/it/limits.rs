@@ -383,12 +383,12 @@ fn what_cannot_be_stored_is_refused_before_the_log_and_by_every_agent() {
     wait_until("the client agent", || client.try_put("/v1/kv/a", "x").is_ok_and(|answer| answer.status == 200));
     let follower = &cluster.servers[cluster.follower()];
     // short in JSON, long with all their fields
-    let upstream = |n: usize| format!("{{\"DestinationName\":\"{n:020}\",\"LocalBindPort\":{n}}}");
-    let upstreams = (1..21_000).map(upstream).collect::<Vec<_>>().join(",");
+    let upstream = |n: usize| format!("{{\"DestinationName\":\"{n:0400}\",\"LocalBindPort\":{n}}}");
+    let upstreams = (1..4000).map(upstream).collect::<Vec<_>>().join(",");
     let proxy = format!("{{\"DestinationServiceName\":\"w\",\"Upstreams\":[{upstreams}]}}");
     let service = format!("{{\"Name\":\"web\",\"Kind\":\"connect-proxy\",\"Port\":1,\"Proxy\":{proxy}}}");
-    let checks = ["{}"; 60_000].join(",");
-    let node = format!("{{\"Node\":\"far\",\"Address\":\"a\",\"Checks\":[{checks}]}}");
+    let checks = vec![serde_json::json!({ "Name": "c".repeat(480) }); 4000];
+    let node = serde_json::json!({ "Node": "n".repeat(1040), "Address": "a", "Checks": checks }).to_string();
     for agent in [&client, follower] {
         for (path, body) in [("/v1/agent/service/register", &service), ("/v1/catalog/register", &node)] {
             let refused = agent.put(path, body);

@@ -1,10 +1,11 @@
 //! What a body may contain, as tables, and the walk that holds a body against its table (`spec/http-api.md` 1.5):
 //! keys without case, aliases, unknown fields, nulls, durations, and Go's words for values of the wrong type.
 
-use super::scan::Json;
+use super::scan::{Json, TOO_MANY};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use tribune_types::GoDuration;
+use tribune_types::bounds::DOCUMENT_STRUCTS;
 pub use tribune_types::go_quote;
 
 /// The type of a field.
@@ -108,6 +109,8 @@ struct FieldPath {
     path: Vec<&'static str>,
     /// Inside a type that decodes itself: the path stays as it is.
     frozen: bool,
+    /// Objects so far that will become structs.
+    structs: usize,
 }
 
 impl FieldPath {
@@ -218,6 +221,10 @@ fn object(
     shape: &'static Shape,
     path: &mut FieldPath,
 ) -> Result<Value, String> {
+    path.structs += 1;
+    if path.structs > DOCUMENT_STRUCTS {
+        return Err(TOO_MANY.into());
+    }
     let mut values = Map::with_capacity(members.len());
     let mut aliased = Vec::new();
     let outer = path.owner;
