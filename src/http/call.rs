@@ -54,6 +54,9 @@ static AGE: HeaderName = HeaderName::from_static("age");
 /// Headers that the answer to a read usually has.
 const ANSWER_HEADERS: usize = 12;
 
+/// Maximum length of the path and query of a `?cached` request, in bytes. The cache holds on to the arguments of each entry.
+const MAX_CACHED_TARGET_BYTES: usize = 4 << 10;
+
 const TOO_MANY_BODIES: &str = "Too many request bodies under way, please try again later";
 
 /// A read that becomes an answer.
@@ -256,7 +259,8 @@ impl<'a> Call<'a> {
     pub fn cache_options(&self, options: &mut QueryOptions) -> Result<()> {
         let control = self.parts.headers.get(hyper::header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let wanted = params::cache_control(control.unwrap_or_default())?;
-        if self.params.has("cached") && self.settings.use_cache {
+        let target_bytes = self.parts.uri.path_and_query().map_or(0, |target| target.as_str().len());
+        if self.params.has("cached") && self.settings.use_cache && target_bytes <= MAX_CACHED_TARGET_BYTES {
             options.use_cache = true;
             (options.max_age, options.must_revalidate, options.stale_if_error) = wanted;
         }
