@@ -8,6 +8,7 @@ use std::time::Duration;
 use tribune_acl::{Access, Resource};
 use tribune_agent::events::{self, Event};
 use tribune_rpc::method::InternalEventFire;
+use tribune_server::beside_others;
 use tribune_types::cluster::EventFireRequest;
 use tribune_types::{Blob, GoDuration, QueryOptions, Result};
 
@@ -30,8 +31,15 @@ async fn fire(call: &mut Call<'_>) -> Result<Answer> {
         version: events::VERSION,
         ..Event::default()
     };
+    // A token for another datacenter can only be checked there.
+    if call.datacenter().is_empty() {
+        call.require(Resource::Event, Access::Write, &event.name).await?;
+    }
     event.payload = Blob(call.bytes(super::upload::BODY_LIMIT).await?);
-    event.validate()?;
+    match event.node_filter.is_empty() && event.service_filter.is_empty() && event.tag_filter.is_empty() {
+        true => event.validate()?,
+        false => beside_others(|| event.validate()).await?,
+    }
     let request = EventFireRequest {
         datacenter: call.datacenter(),
         name: event.name.clone(),
