@@ -9,19 +9,22 @@ use std::borrow::Cow;
 use tribune_filter::go_regex::compile_whole;
 use tribune_mesh::proxy_state::{FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
 
+/// The ways in which applications interpret a path. Intentions must allow a request under each.
+pub const INTERPRETATIONS: [fn(&str) -> Cow<'_, str>; 3] = [loose, envoy_normalized, decoded];
+
 /// A [`RequestMatch`] that is ready for use.
 #[derive(Debug)]
 pub struct Matcher {
     path: Text,
-    /// The same for a path that is read [loosely](loose).
-    loose_path: Text,
+    /// The path condition under each of the [`INTERPRETATIONS`].
+    interpreted_paths: Vec<Text>,
     headers: Vec<Field<HeaderName>>,
     query: Vec<Field<String>>,
     methods: Vec<Method>,
 }
 
 /// A demand on a text.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Text {
     Any,
     Exact(String),
@@ -173,9 +176,14 @@ impl Matcher {
         let method = |name: &String| {
             Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| format!("{name:?} is no method"))
         };
+        let path = Text::of_path(&wanted.path, wanted.ignore_case, |text| text.into())?;
+        let interpreted = |interpret| match &path {
+            Text::Regex(_) => Ok(path.clone()),
+            _ => Text::of_path(&wanted.path, wanted.ignore_case, interpret),
+        };
         Ok(Matcher {
-            path: Text::of_path(&wanted.path, wanted.ignore_case, |text| text.into())?,
-            loose_path: Text::of_path(&wanted.path, wanted.ignore_case, loose)?,
+            interpreted_paths: INTERPRETATIONS.into_iter().map(interpreted).collect::<Result<_, _>>()?,
+            path,
             headers: wanted.headers.iter().map(header).collect::<Result<_, _>>()?,
             query: wanted.query.iter().map(|field| Field::new(field.name.clone(), field)).collect::<Result<_, _>>()?,
             methods: wanted.methods.iter().map(method).collect::<Result<_, _>>()?,
@@ -187,9 +195,9 @@ impl Matcher {
         self.path.matches(head.uri.path()) && self.matches_rest(head)
     }
 
-    /// Whether a request is meant whose path was read [loosely](loose).
-    pub fn matches_loosely(&self, path: &str, head: &Parts) -> bool {
-        self.loose_path.matches(path) && self.matches_rest(head)
+    /// Returns whether a request matches, given its `path` under one of the [`INTERPRETATIONS`].
+    pub fn matches_interpreted(&self, interpretation: usize, path: &str, head: &Parts) -> bool {
+        self.interpreted_paths[interpretation].matches(path) && self.matches_rest(head)
     }
 
     fn matches_rest(&self, head: &Parts) -> bool {
@@ -280,6 +288,47 @@ pub fn loose(path: &str) -> Cow<'_, str> {
         read.push('/');
     }
     Cow::Owned(straight(&read).into_owned())
+}
+
+/// Returns the path that Envoy gives to intentions: it unescapes slashes, removes dot segments, and
+/// then merges slashes. Unlike [`loose`], it treats `..;` as an ordinary segment.
+pub fn envoy_normalized(path: &str) -> Cow<'_, str> {
+    if !path.contains(['%', '\\']) && !path.contains("//") && !path.contains("/.") {
+        return Cow::Borrowed(path);
+    }
+    Cow::Owned(merged(&straight(&unescaped(path))))
+}
+
+/// Returns the path that a WSGI or ASGI router sees: decoded, but with its dot segments. There,
+/// `/admin%2F..%2Fx` is below `/admin/`.
+fn decoded(path: &str) -> Cow<'_, str> {
+    if !path.contains('%') && !path.contains("//") {
+        return Cow::Borrowed(path);
+    }
+    Cow::Owned(merged(&percent_decode_str(path).decode_utf8_lossy()))
+}
+
+/// A path with its slashes, also those that lean back, as they are.
+pub fn unescaped(path: &str) -> Cow<'_, str> {
+    let forms = [("%2F", "/"), ("%2f", "/"), ("%5C", "\\"), ("%5c", "\\")];
+    let mut plain = Cow::Borrowed(path);
+    for (number, slash) in forms {
+        if plain.contains(number) {
+            plain = plain.replace(number, slash).into();
+        }
+    }
+    plain
+}
+
+/// A path with one slash where there were several.
+pub fn merged(path: &str) -> String {
+    let mut one = String::with_capacity(path.len());
+    one.extend(
+        path.chars()
+            .scan('\0', |before, now| Some((std::mem::replace(before, now), now)))
+            .filter_map(|(before, now)| (before != '/' || now != '/').then_some(now)),
+    );
+    one
 }
 
 /// A path in which no letter, digit, `-`, `.`, `_` or `~` is written as a number.

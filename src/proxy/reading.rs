@@ -1,7 +1,7 @@
 //! How the head of a request is read before rules look at it. For callers of the mesh the `mesh` entry decides (`spec/mesh.md` 2.9), with
 //! the meaning that its words have for Envoy. Rules, routes and the application all see what comes of it.
 
-use crate::matching::straight;
+use crate::matching::{envoy_normalized, merged, straight, unescaped};
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
@@ -16,6 +16,8 @@ pub struct Reading {
     pub literal: bool,
     /// The application is not told who calls.
     pub hides_callers: bool,
+    /// The listener accepts mesh connections and enforces intentions.
+    pub from_mesh: bool,
     merges: bool,
     slashes: Slashes,
     underscores: Underscores,
@@ -51,7 +53,7 @@ impl Reading {
     /// How requests of callers of the mesh are read.
     pub fn inwards(mesh: Option<&MeshDefaults>) -> Reading {
         let hides_callers = mesh.is_some_and(MeshDefaults::hides_callers);
-        Reading { hides_callers, ..Reading::new(mesh.and_then(MeshDefaults::normalization)) }
+        Reading { hides_callers, from_mesh: true, ..Reading::new(mesh.and_then(MeshDefaults::normalization)) }
     }
 
     /// How requests of applications and of strangers are read, which go on to where the entry holds. A path that is to stay as it was written
@@ -67,6 +69,7 @@ impl Reading {
         Reading {
             literal: told.is_some_and(|told| told.insecure_disable_path_normalization),
             hides_callers: false,
+            from_mesh: false,
             merges: told.is_some_and(|told| told.merge_slashes),
             slashes: match word(|told| &told.path_with_escaped_slashes_action) {
                 "REJECT_REQUEST" => Slashes::Reject,
@@ -106,9 +109,16 @@ impl Reading {
             }
             (path, is_unescaped) = (plain.into(), true);
         }
+        if self.from_mesh && !self.literal && path.contains("%00") {
+            return refuse(StatusCode::BAD_REQUEST, "The path contains a NUL byte");
+        }
         if !self.literal
             && let Cow::Owned(short) = straight(&path)
         {
+            // In `/a%2Fb/../c`, the segment that `..` removes depends on when `%2F` is decoded.
+            if self.from_mesh && envoy_normalized(&path) != envoy_normalized(&short) {
+                return refuse(StatusCode::BAD_REQUEST, "The path is ambiguous");
+            }
             path = short.into();
         }
         if self.merges && path.contains("//") {
@@ -122,29 +132,6 @@ impl Reading {
         }
         Ok(())
     }
-}
-
-/// A path with its slashes, also those that lean back, as they are.
-fn unescaped(path: &str) -> Cow<'_, str> {
-    let forms = [("%2F", "/"), ("%2f", "/"), ("%5C", "\\"), ("%5c", "\\")];
-    let mut plain = Cow::Borrowed(path);
-    for (number, slash) in forms {
-        if plain.contains(number) {
-            plain = plain.replace(number, slash).into();
-        }
-    }
-    plain
-}
-
-/// A path with one slash where there were several.
-fn merged(path: &str) -> String {
-    let mut one = String::with_capacity(path.len());
-    one.extend(
-        path.chars()
-            .scan('\0', |before, now| Some((std::mem::replace(before, now), now)))
-            .filter_map(|(before, now)| (before != '/' || now != '/').then_some(now)),
-    );
-    one
 }
 
 fn replace(head: &mut Parts, path: String) {
@@ -177,6 +164,8 @@ mod tests {
         let cases = [
             (json!({}), "/a/../b//c%2Fd?x=/../y", Ok(()), "/b//c%2Fd?x=/../y"),
             (json!({ "MergeSlashes": true }), "//a///b%2F/?x=//", Ok(()), "/a/b%2F/?x=//"),
+            (json!({}), "/a%2Fb/../c", refused, "/a%2Fb/../c"),
+            (json!({}), "/a%00", refused, "/a%00"),
             (insecure.clone(), "/a/../%62//c", Ok(()), "/a/../%62//c"),
             (slashes("KEEP_UNCHANGED"), "/a%2Fb", Ok(()), "/a%2Fb"),
             (slashes("IMPLEMENTATION_SPECIFIC_DEFAULT"), "/a%2Fb", Ok(()), "/a%2Fb"),

@@ -1,6 +1,6 @@
 //! Who may come in: the intentions of a service, asked for each connection and request (`spec/mesh.md` 8.2, 13.3).
 
-use crate::matching::{Matcher, loose};
+use crate::matching::{INTERPRETATIONS, Matcher};
 use crate::tokens::{Meets, Shown};
 use hyper::http::request::Parts;
 use std::borrow::Cow;
@@ -64,11 +64,15 @@ pub struct Decision<'a> {
 /// What a rule says of a request; none for what holds where no rule says anything.
 type Said = (Option<Action>, bool);
 
+/// An index into [`INTERPRETATIONS`] and the resulting path, or `None` for the path as forwarded.
+type Interpreted<'a> = Option<(usize, &'a str)>;
+
 /// The first allowance that a request fits decides. One that needs a token refuses those without a good one: else a rule that
 /// refuses some tokens could be evaded by showing none.
-fn first_that_fits(allowances: &[Allowance], head: &Parts, loose: Option<&str>, shown: &Shown) -> Said {
+fn first_that_fits(allowances: &[Allowance], head: &Parts, path: Interpreted<'_>, shown: &Shown) -> Said {
     for Allowance { action, matcher, needs } in allowances {
-        let fits = loose.map_or_else(|| matcher.matches(head), |path| matcher.matches_loosely(path, head));
+        let fits =
+            path.map_or_else(|| matcher.matches(head), |(index, path)| matcher.matches_interpreted(index, path, head));
         if !fits {
             continue;
         }
@@ -82,7 +86,7 @@ fn first_that_fits(allowances: &[Allowance], head: &Parts, loose: Option<&str>, 
 }
 
 impl Gate {
-    /// Makes rules ready; `literal` says that no application reads a path [loosely](loose). One that cannot be understood refuses everything: else it might let in whom it was to keep out.
+    /// Makes rules ready; `literal` says that the [`INTERPRETATIONS`] of a path are not checked. One that cannot be understood refuses everything: else it might let in whom it was to keep out.
     pub fn new(rules: &Rules, literal: bool) -> Gate {
         let ready = |rule: &Rule| Ready {
             name: rule.name.clone(),
@@ -130,26 +134,29 @@ impl Gate {
         })
     }
 
-    /// Whether a request with these tokens is allowed, also if the application reads its path [loosely](loose).
+    /// Decides on a request as the application receives it, under all [`INTERPRETATIONS`] of its path.
     pub fn request(&self, caller: &SpiffeId, head: &Parts, shown: &Shown) -> Decision<'_> {
+        let head = &*shown.applied_to(head);
         let decision = self.request_read(caller, head, None, shown);
-        match loose(head.uri.path()) {
-            Cow::Owned(path) if decision.allowed && !self.literal => {
-                self.request_read(caller, head, Some(&path), shown)
-            }
-            _ => decision,
+        if !decision.allowed || self.literal {
+            return decision;
         }
+        let mut others = INTERPRETATIONS.iter().enumerate().filter_map(|(index, interpret)| {
+            let Cow::Owned(path) = interpret(head.uri.path()) else { return None };
+            Some(self.request_read(caller, head, Some((index, &path)), shown))
+        });
+        others.find(|other| !other.allowed).unwrap_or(decision)
     }
 
-    fn request_read(&self, caller: &SpiffeId, head: &Parts, loose: Option<&str>, shown: &Shown) -> Decision<'_> {
+    fn request_read(&self, caller: &SpiffeId, head: &Parts, path: Interpreted<'_>, shown: &Shown) -> Decision<'_> {
         self.decide(caller, |says| match says {
             Says::Always(action) => (Some(*action), false),
-            Says::Requests(allowances) => first_that_fits(allowances, head, loose, shown),
+            Says::Requests(allowances) => first_that_fits(allowances, head, path, shown),
             Says::Tokens(needs, allowances, rest) => {
                 match needs.as_ref().map_or(Meets::Yes, |needs| shown.meets(needs)) {
                     Meets::No => (Some(Action::Deny), true),
                     Meets::Otherwise => (Some(Action::Deny), false),
-                    Meets::Yes => match first_that_fits(allowances, head, loose, shown) {
+                    Meets::Yes => match first_that_fits(allowances, head, path, shown) {
                         (None, _) => (*rest, false),
                         said => said,
                     },
@@ -279,6 +286,9 @@ mod tests {
         ] {
             let permissions = vec![permission(Action::Allow, "/files/")];
             assert_eq!(allows(permissions, Action::Deny, path), expected, "{path}");
+        }
+        for path in ["/admin%2F..%2Fx", "//admin/..;/x", "/x%2F..%2Fadmin%2F%2F.."] {
+            assert!(!allows(vec![permission(Action::Deny, "/admin/")], Action::Allow, path), "{path}");
         }
         assert!(allows(vec![permission(Action::Allow, "/a%2Fb")], Action::Deny, "/a%2Fb"));
     }

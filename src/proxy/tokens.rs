@@ -9,6 +9,7 @@ use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -263,6 +264,15 @@ impl Shown {
     /// Why there is no good token.
     pub fn why(&self) -> &str {
         self.0.iter().find_map(|(_, shown)| shown.as_ref().err()).map_or("there is none", String::as_str)
+    }
+
+    /// Returns `head` with the headers that the application receives after [`Shown::apply`].
+    pub fn applied_to<'a>(&self, head: &'a Parts) -> Cow<'a, Parts> {
+        let mut head = Cow::Borrowed(head);
+        if !self.0.is_empty() {
+            self.apply(&mut head.to_mut().headers);
+        }
+        head
     }
 
     /// Takes away the tokens that the service must not see, and tells it what they say where that is wanted. What a caller writes

@@ -1,16 +1,16 @@
 //! What a proxy changes of the heads of requests and answers (RFC 9110 7.6), and what routes and splits want changed.
 
-use crate::matching::host;
-use hyper::header::{
-    CONNECTION, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
-};
+use hyper::header::{CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
-use hyper::{Method, Request, Uri, Version};
+use hyper::{Request, Uri, Version};
 use tribune_mesh::proxy_state as model;
 
 /// The identity of a caller, as Envoy names it.
 pub const CALLER: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+
+/// The only protocol to which a connection may be upgraded.
+pub const WEBSOCKET: &str = "websocket";
 
 /// Headers about one connection, beside those that it names itself.
 const HOPS: [HeaderName; 4] =
@@ -53,46 +53,22 @@ fn unusable(name: &str) {
     tracing::warn!(target: "proxy", header = name, "a change of a header that cannot be made is left out");
 }
 
-/// Whether a request wants to speak something else on its connection.
-pub fn is_upgrade(head: &Parts) -> bool {
-    head.method == Method::CONNECT || head.version < Version::HTTP_2 && head.headers.contains_key(UPGRADE)
+/// Returns whether `Upgrade` names `protocol` and nothing else.
+pub fn upgrades_to(headers: &HeaderMap, protocol: &str) -> bool {
+    let mut lines = headers.get_all(UPGRADE).iter();
+    lines.next().is_some_and(|line| line.as_bytes().eq_ignore_ascii_case(protocol.as_bytes())) && lines.next().is_none()
+}
+
+/// Returns the non-empty elements of a comma-separated header, across all of its lines.
+pub fn list(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
+    let elements = headers.get_all(name).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
 }
 
 /// Takes out what was about the connection on which a head came.
 pub fn strip(headers: &mut HeaderMap) {
-    let named: Vec<HeaderName> = headers
-        .get_all(CONNECTION)
-        .iter()
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok())
-        .collect();
+    let named: Vec<_> = list(headers, CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
     named.iter().chain(&HOPS).chain([&CONNECTION]).for_each(|name| drop(headers.remove(name)));
-}
-
-/// The headers of a request for the next one on its way, with the host among them.
-pub fn forwarded(head: &Parts) -> HeaderMap {
-    let mut headers = head.headers.clone();
-    let upgrade = is_upgrade(head).then(|| headers.get(UPGRADE).cloned()).flatten();
-    let trailers = headers.get(TE).is_some_and(|te| te.to_str().is_ok_and(|te| te.contains("trailers")));
-    strip(&mut headers);
-    take_away(&mut headers, &CALLER);
-    headers.remove(TE);
-    headers.remove(EXPECT);
-    if trailers {
-        headers.insert(TE, HeaderValue::from_static("trailers"));
-    }
-    if let Some(upgrade) = upgrade {
-        headers.insert(UPGRADE, upgrade);
-        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    }
-    // the host by which a route was chosen is the only one that goes on
-    if let Some(host) = host(head)
-        && let Ok(host) = HeaderValue::from_str(host)
-    {
-        headers.insert(HOST, host);
-    }
-    headers
 }
 
 /// Takes a header away that callers must not write themselves. Many applications know no difference between `-` and `_`.
@@ -124,40 +100,21 @@ pub fn request<B>(
 ) -> Request<B> {
     let path = path.or_else(|| head.uri.path_and_query()).cloned();
     let mut uri = hyper::http::uri::Parts::default();
-    if http2 || head.method == Method::CONNECT {
+    if http2 {
+        uri.scheme = Some(Scheme::HTTP);
         let host = headers.remove(HOST);
         let authority = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
         uri.authority = authority.or_else(|| Authority::try_from(fallback).ok());
     } else {
         headers.entry(HOST).or_insert_with(|| HeaderValue::from_str(fallback).unwrap_or(HeaderValue::from_static("")));
-        join_cookies(&mut headers);
     }
-    let protocol = head.extensions.get::<hyper::ext::Protocol>().filter(|_| http2);
-    if http2 && (head.method != Method::CONNECT || protocol.is_some()) {
-        uri.scheme = Some(Scheme::HTTP);
-    }
-    if head.method != Method::CONNECT || protocol.is_some() {
-        uri.path_and_query = path.or_else(|| Some(PathAndQuery::from_static("/")));
-    }
+    uri.path_and_query = path.or_else(|| Some(PathAndQuery::from_static("/")));
     let mut request = Request::new(body);
     *request.method_mut() = head.method.clone();
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
     *request.headers_mut() = headers;
     *request.version_mut() = if http2 { Version::HTTP_2 } else { Version::HTTP_11 };
-    if let Some(protocol) = protocol {
-        request.extensions_mut().insert(protocol.clone());
-    }
     request
-}
-
-/// HTTP/2 may send cookies in several lines; HTTP/1.1 knows one (RFC 9113 8.2.3).
-fn join_cookies(headers: &mut HeaderMap) {
-    if headers.get_all(COOKIE).iter().nth(1).is_some() {
-        let all: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
-        if let Ok(joined) = HeaderValue::from_bytes(&all.join(&b"; "[..])) {
-            headers.insert(COOKIE, joined);
-        }
-    }
 }
 
 #[cfg(test)]
@@ -168,26 +125,6 @@ mod tests {
         let builder =
             headers.iter().fold(Request::builder().uri(uri), |builder, (name, value)| builder.header(*name, *value));
         builder.body(()).expect("a request").into_parts().0
-    }
-
-    #[test]
-    fn headers_about_a_connection_end_with_it() {
-        let sent =
-            [("connection", "close, x-own"), ("x-own", "1"), ("keep-alive", "5"), ("te", "trailers, gzip"), ("a", "b")];
-        let headers = forwarded(&head("http://db/x", &sent));
-        let mut names: Vec<String> = headers.iter().map(|(name, value)| format!("{name}: {value:?}")).collect();
-        names.sort();
-        assert_eq!(names, ["a: \"b\"", "host: \"db\"", "te: \"trailers\""]);
-    }
-
-    #[test]
-    fn a_request_for_something_else_keeps_its_wish() {
-        let headers =
-            forwarded(&head("/", &[("connection", "keep-alive, Upgrade"), ("upgrade", "websocket"), ("host", "db")]));
-        assert_eq!(
-            (&headers[CONNECTION], &headers[UPGRADE]),
-            (&"upgrade".parse().expect("a value"), &"websocket".parse().expect("a value"))
-        );
     }
 
     #[test]
@@ -214,13 +151,10 @@ mod tests {
 
     #[test]
     fn each_version_of_http_gets_its_own_form() {
-        let head = head("/a?b=c", &[("host", "db"), ("cookie", "x=1"), ("cookie", "y=2")]);
-        let old = request(&head, None, forwarded(&head), false, "other", ());
-        assert_eq!(
-            (old.uri().to_string(), &old.headers()[HOST], &old.headers()[COOKIE]),
-            ("/a?b=c".into(), &HeaderValue::from_static("db"), &HeaderValue::from_static("x=1; y=2"))
-        );
-        let new = request(&head, None, forwarded(&head), true, "other", ());
+        let head = head("/a?b=c", &[("host", "db")]);
+        let old = request(&head, None, head.headers.clone(), false, "other", ());
+        assert_eq!((old.uri().to_string(), &old.headers()[HOST]), ("/a?b=c".into(), &HeaderValue::from_static("db")));
+        let new = request(&head, None, head.headers.clone(), true, "other", ());
         assert_eq!((new.uri().to_string(), new.headers().contains_key(HOST)), ("http://db/a?b=c".into(), false));
     }
 

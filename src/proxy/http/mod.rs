@@ -2,6 +2,7 @@
 
 pub mod attempt;
 pub mod body;
+mod canonical;
 pub mod exchange;
 pub mod hash;
 pub mod heads;
@@ -19,11 +20,11 @@ use crate::reading::Objection;
 use crate::stream::Stream;
 use crate::tokens::Shown;
 use hyper::body::Incoming;
-use hyper::header::{HOST, HeaderValue, LOCATION, SET_COOKIE, WWW_AUTHENTICATE};
+use hyper::header::{HeaderValue, LOCATION, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
-use hyper::{Request, Response, StatusCode, Version};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
@@ -63,8 +64,7 @@ pub fn server() -> Builder<TokioExecutor> {
         .initial_stream_window_size(WINDOWS.0)
         .initial_connection_window_size(WINDOWS.1)
         .keep_alive_interval(Duration::from_secs(60))
-        .keep_alive_timeout(Duration::from_secs(20))
-        .enable_connect_protocol();
+        .keep_alive_timeout(Duration::from_secs(20));
     server
 }
 
@@ -177,7 +177,10 @@ async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Respons
     let upgrade = Some(hyper::upgrade::on(&mut request));
     let (mut head, body) = request.into_parts();
     let reading = client.visit.now.borrow().policy.reading;
-    let read = reading.read(&mut head);
+    let read = canonical::canonicalize(&mut head, reading.from_mesh).and_then(|()| reading.read(&mut head));
+    if let Some(card) = client.card.as_ref().filter(|_| !reading.hides_callers) {
+        head.headers.insert(heads::CALLER, card.clone());
+    }
     // first the request is noted and then the rules are read: whoever changes them meanwhile finds it
     let exchange = client.begin(head);
     let refused = |status: StatusCode, why: &str| {
@@ -196,10 +199,6 @@ async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Respons
     let looked = if tokens.tokens.is_empty() { Shown::default() } else { tokens.tokens.look(&exchange.head).await };
     let shown = exchange.shown.get_or_init(|| looked);
     let policy = client.visit.now.borrow().policy.clone();
-    if exchange.head.headers.get_all(HOST).iter().nth(1).is_some() {
-        // rules and the application might look at different ones (RFC 9112 3.2)
-        return refused(StatusCode::BAD_REQUEST, "There is more than one Host");
-    }
     if let (Some(gate), Some(caller)) = (&policy.gate, &client.visit.caller) {
         let decision = gate.request(&caller.id, &exchange.head, shown);
         if !decision.allowed {
@@ -244,17 +243,11 @@ async fn forward(
     let view = cluster.view();
     let place = cluster.enter(|cluster| &cluster.requests, view.config.limits.requests);
     let place = place.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{} has too many requests", cluster.name)))?;
-    let mut headers = heads::forwarded(head);
-    // who is not known is nobody, whatever a caller writes there itself
-    let is_hidden = client.visit.now.borrow().policy.reading.hides_callers;
-    match client.card.as_ref().filter(|_| !is_hidden) {
-        Some(card) => drop(headers.insert(heads::CALLER, card.clone())),
-        None => drop(headers.remove(heads::CALLER)),
-    }
+    let mut headers = head.headers.clone();
     exchange.shown.get().into_iter().for_each(|shown| shown.apply(&mut headers));
     split.request.apply(&mut headers);
     route.headers.request.apply(&mut headers);
-    let is_upgrade = heads::is_upgrade(head);
+    let is_upgrade = heads::upgrades_to(&head.headers, heads::WEBSOCKET);
     let speaks_http2 = matches!(view.config.protocol, Protocol::Http2 | Protocol::Grpc);
     let random = || client.visit.shared.chance.random(u64::MAX);
     let (hash, cookie) = hash::of(&view.config.balance, head, client.visit.address, random);
@@ -268,7 +261,7 @@ async fn forward(
         path: rewrite.and_then(|(with, matched)| heads::rewritten(&head.uri, matched, with)),
         headers,
         rewrite_host: route.config.rewrite_host,
-        http2: if is_upgrade { head.version >= Version::HTTP_2 } else { speaks_http2 },
+        http2: speaks_http2 && !is_upgrade,
         hash,
         retry: &route.config.retry,
     };
@@ -283,10 +276,15 @@ async fn forward(
     };
     let held = held.at(place);
     let status = response.status();
+    let is_switching = status == StatusCode::SWITCHING_PROTOCOLS;
+    if is_switching && !(is_upgrade && heads::upgrades_to(response.headers(), heads::WEBSOCKET)) {
+        return Err((
+            StatusCode::BAD_GATEWAY,
+            format!("{} switched to a protocol that was not requested", cluster.name),
+        ));
+    }
     let log = Log::new(exchange.clone(), cluster.clone(), status);
-    let begins = is_upgrade
-        && (status == StatusCode::SWITCHING_PROTOCOLS || head.method == hyper::Method::CONNECT && status.is_success());
-    if begins && let Some(upgrade) = upgrade {
+    if is_switching && let Some(upgrade) = upgrade {
         upgrade::start(client.visit.clone(), upgrade, hyper::upgrade::on(&mut response), held, log);
         return Ok(response.map(|_| Answer::Own(bytes::Bytes::new())));
     }

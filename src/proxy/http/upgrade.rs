@@ -1,4 +1,4 @@
-//! Connections that turn from HTTP to something else: WebSocket, `CONNECT`.
+//! WebSocket tunnels. No other protocol is tunneled, because it could carry unchecked requests.
 
 use crate::connection::{Visit, until_denied};
 use crate::http::exchange::Log;

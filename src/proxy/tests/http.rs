@@ -48,7 +48,7 @@ async fn reply(name: &str, mut request: Request<Incoming>, before: usize) -> Res
             *response.body_mut() = http_body_util::StreamBody::new(futures::StreamExt::chain(first, rest)).boxed();
             return response;
         }
-        ["socket"] => {
+        ["socket", protocol] => {
             let upgrade = hyper::upgrade::on(&mut request);
             tokio::spawn(async move {
                 let stream = TokioIo::new(upgrade.await.expect("an upgrade"));
@@ -56,7 +56,7 @@ async fn reply(name: &str, mut request: Request<Incoming>, before: usize) -> Res
                 tokio::io::copy(&mut read, &mut write).await
             });
             *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-            response.headers_mut().insert("upgrade", "parrot".parse().expect("a value"));
+            response.headers_mut().insert("upgrade", protocol.parse().expect("a value"));
             response.headers_mut().insert("connection", "upgrade".parse().expect("a value"));
             return response;
         }
@@ -235,7 +235,7 @@ async fn heads_that_are_too_long_are_refused() {
 async fn connections_that_become_something_else_pass_until_a_rule_ends_them() {
     let (web, db) = pair(Protocol::Http, only(&["web"])).await;
     let mut stream = TcpStream::connect(web.address("db").await).await.expect("a connection");
-    let head = "GET /socket HTTP/1.1\r\nhost: db\r\nconnection: upgrade\r\nupgrade: parrot\r\n\r\n";
+    let head = "GET /socket/websocket HTTP/1.1\r\nhost: db\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
     stream.write_all(head.as_bytes()).await.expect("written");
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
@@ -245,6 +245,27 @@ async fn connections_that_become_something_else_pass_until_a_rule_ends_them() {
     assert!(repeats(&mut stream, "hello").await);
     db.listener(|listener| listener.accept = except("/socket"));
     assert_eq!(timeout(PATIENCE, stream.read(&mut [0; 1])).await.expect("in time").unwrap_or(0), 0);
+}
+
+#[tokio::test]
+async fn only_a_websocket_handshake_opens_a_tunnel() {
+    let (web, _db) = pair(Protocol::Http, except("/admin")).await;
+    let address = web.address("db").await;
+    for (line, upgrade, status) in [
+        ("GET /socket/h2c", "h2c", 502),
+        ("GET /socket/h2c", "websocket", 502),
+        ("GET /socket/websocket", "h2c", 502),
+        ("GET /socket/other", "other", 403),
+        ("GET /socket/h2c", "websocket, h2c", 403),
+        ("POST /socket/websocket", "websocket", 400),
+        ("CONNECT db:80", "websocket", 403),
+        ("GET /plain", "websocket", 200),
+    ] {
+        let response = ask(address, &format!("{line} HTTP/1.1\r\nconnection: upgrade\r\nupgrade: {upgrade}"), "").await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{line} {upgrade}: {response}");
+    }
+    let response = ask(address, "GET /plain HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c", "").await;
+    assert!(response.contains("db: GET /plain\n") && !response.contains("h2c"), "{response}");
 }
 
 #[tokio::test]

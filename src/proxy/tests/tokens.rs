@@ -83,3 +83,21 @@ async fn requests_need_tokens_that_say_what_rules_ask_for() {
         assert!(send("/admin", token(json!({"perms": {"role": role}}))).await.contains("db: GET /admin\n"));
     }
 }
+
+#[tokio::test]
+async fn forged_identity_headers_do_not_satisfy_a_permission() {
+    let signer = Signer::new();
+    let allow = |name: &str, value: &str| {
+        let value = ValueMatch::Contains(value.into());
+        let headers = vec![FieldMatch { name: name.into(), value, ignore_case: false, invert: false }];
+        (Permission { action: Action::Allow, matches: RequestMatch { headers, ..RequestMatch::default() } }, None)
+    };
+    let permissions = ["x-claims", "x-forwarded-client-cert", "x-other"].map(|name| allow(name, "forged")).into();
+    let rules = TokenRules { providers: vec![provider(&signer)], needed: None, permissions, rest: Some(Action::Deny) };
+    let rules = vec![rule(Some("web"), Verdict::Tokens(Arc::new(rules)))];
+    let (web, _db) = pair(Protocol::Http, Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny }))).await;
+    for (name, status) in [("x-claims", 403), ("x-forwarded-client-cert", 403), ("x-other", 200)] {
+        let response = ask(web.address("db").await, &format!("GET / HTTP/1.1\r\n{name}: forged"), "").await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{name}: {response}");
+    }
+}
