@@ -1,7 +1,7 @@
 //! Which requests something is about, in the forms that routes and rules have for it.
 
 use serde_json::{Value, json};
-use tribune_mesh::proxy_state::{FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
+use tribune_mesh::proxy_state::{Action, FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
 
 /// A pattern for the whole text.
 pub fn regex(pattern: &str) -> Value {
@@ -52,7 +52,7 @@ fn in_any_part(value: &ValueMatch) -> ValueMatch {
             format!("(?:{})", pattern.strip_suffix('$').filter(is_end).unwrap_or(pattern))
         }
     };
-    ValueMatch::Regex(format!(r"(?:\C*,[ \t]*)?{part}(?:[ \t]*,\C*)?"))
+    ValueMatch::Regex(format!(r"(?:\C*,)?[ \t]*{part}[ \t]*(?:,\C*)?"))
 }
 
 /// All demands of a permission on headers.
@@ -61,18 +61,21 @@ pub fn permitted(permission: &Permission) -> Vec<Value> {
         true => field(&FieldMatch { value: in_any_part(&header.value), ..header.clone() }),
         false => field(header),
     };
-    permission.matches.headers.iter().map(demand).chain(methods(&permission.matches.methods)).collect()
+    // Envoy accepts `delete` over HTTP/2, and some frameworks treat it as `DELETE`.
+    let methods = methods(&permission.matches.methods, permission.action == Action::Deny);
+    permission.matches.headers.iter().map(demand).chain(methods).collect()
 }
 
 /// Methods, as a demand on the header that HTTP/2 has for them.
-pub fn methods(methods: &[String]) -> Option<Value> {
+pub fn methods(methods: &[String], ignore_case: bool) -> Option<Value> {
     let names: Vec<String> = methods.iter().map(|method| regex::escape(method)).collect();
-    (!names.is_empty()).then(|| json!({ "name": ":method", "string_match": { "safe_regex": regex(&names.join("|")) } }))
+    let matcher = text(&ValueMatch::Regex(names.join("|")), ignore_case);
+    (!names.is_empty()).then(|| json!({ "name": ":method", "string_match": matcher }))
 }
 
 /// All demands on headers.
 pub fn headers(matches: &RequestMatch) -> Vec<Value> {
-    matches.headers.iter().map(field).chain(methods(&matches.methods)).collect()
+    matches.headers.iter().map(field).chain(methods(&matches.methods, false)).collect()
 }
 
 /// The demand on a path, as rules have it; none when any will do.
