@@ -68,9 +68,11 @@ pub fn plain(name: &str, value: &Value) -> Result<Value> {
         let name = value[TYPE_KEY].as_str().and_then(|url| url.rsplit_once('/')).map_or("", |(_, name)| name);
         return plain(name, value);
     }
-    let (Some(Type::Message(fields)), Value::Object(given)) = (schema::find(name), value) else {
+    let Some(Type::Message(fields)) = schema::find(name).filter(|_| !value.is_null()) else {
         return Ok(value.clone());
     };
+    // Callers assign to fields of the result, which would panic on anything but an object or null.
+    let given = object(value)?;
     let field = |(key, value): (&String, &Value)| {
         if key == TYPE_KEY {
             return Ok((key.clone(), value.clone()));

@@ -236,6 +236,15 @@ fn resources_of_ones_own_keep_the_rules_and_the_certificates() {
 }
 
 #[test]
+fn custom_listener_with_a_scalar_in_place_of_a_message_is_ignored() {
+    for chain in [json!(1), json!({ "filters": ["x"] })] {
+        let listener = json!({ "filter_chains": [chain] });
+        let resources = told(json!({ "Config": { "envoy_public_listener_json": listener.to_string() } }));
+        assert!(holds(&resources, Kind::Listener, "public", "envoy.filters.http.rbac"));
+    }
+}
+
+#[test]
 fn lines_of_access_logs_have_the_wanted_form() {
     let cases = [
         (json!({ "Enabled": true }), "%RESPONSE_CODE_DETAILS%"),
