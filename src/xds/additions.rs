@@ -158,10 +158,18 @@ pub fn own_listener(state: &ProxyState, listener: &Listener, protocols: &[&str])
         if has_requests {
             let control = named(RBAC, "filters.http.rbac.v3.RBAC", json!({ "rules": rules::of_requests(rules) }));
             for manager in managers(chain) {
-                insert(&mut manager["http_filters"], control.clone(), None);
-                if let Some(tokens) = tokens::filter(rules) {
-                    insert(&mut manager["http_filters"], tokens, None);
-                }
+                mesh::read_requests(state, manager, rules::look_at_requests(rules));
+                let protect = |filters: &mut Value| {
+                    insert(filters, control.clone(), None);
+                    if let Some(tokens) = tokens::filter(rules) {
+                        insert(filters, tokens, None);
+                    }
+                };
+                protect(&mut manager["http_filters"]);
+                // An upgrade that has its own filters does not run `http_filters`.
+                let upgrades = manager.get_mut("upgrade_configs").and_then(Value::as_array_mut).into_iter().flatten();
+                let filters = upgrades.filter_map(|upgrade| upgrade.get_mut("filters"));
+                filters.filter(|filters| filters.as_array().is_some_and(|list| !list.is_empty())).for_each(protect);
             }
         } else {
             let settings = json!({ "stat_prefix": "connect_authz", "rules": rules::of_connections(rules) });

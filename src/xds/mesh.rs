@@ -36,7 +36,8 @@ pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
     let unsaid = Normalization::default();
     let told = state.mesh.as_ref().and_then(|mesh| mesh.normalization()).unwrap_or(&unsaid);
     let is_careful = has_rules && !told.insecure_disable_path_normalization;
-    manager["normalize_path"] = (!told.insecure_disable_path_normalization).into();
+    // A listener from `envoy_public_listener_json` keeps its own settings where they are stricter.
+    manager["normalize_path"] = (!told.insecure_disable_path_normalization || manager["normalize_path"] == true).into();
     if told.merge_slashes || is_careful {
         manager["merge_slashes"] = true.into();
     }
@@ -44,11 +45,12 @@ pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
         "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" if is_careful => "UNESCAPE_AND_FORWARD",
         said => said,
     };
-    if !slashes.is_empty() {
+    if !slashes.is_empty() && manager["path_with_escaped_slashes_action"] != "REJECT_REQUEST" {
         manager["path_with_escaped_slashes_action"] = slashes.into();
     }
     let underscores = &told.headers_with_underscores_action;
-    if !underscores.is_empty() {
-        manager["common_http_protocol_options"] = json!({ "headers_with_underscores_action": underscores });
+    let current = &manager["common_http_protocol_options"]["headers_with_underscores_action"];
+    if !underscores.is_empty() && current != "REJECT_REQUEST" && (underscores != "ALLOW" || current.is_null()) {
+        manager["common_http_protocol_options"]["headers_with_underscores_action"] = underscores.as_str().into();
     }
 }

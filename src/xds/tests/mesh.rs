@@ -46,6 +46,23 @@ fn requests_are_read_with_care_where_rules_are_about_them() {
 }
 
 #[test]
+fn custom_listener_keeps_stricter_normalization_settings() {
+    let entry = json!({ "HTTP": { "Incoming": { "RequestNormalization": { "HeadersWithUnderscoresAction": "DROP_HEADER" } } } });
+    for (custom, expected) in [("REJECT_REQUEST", "REJECT_REQUEST"), ("KEEP_UNCHANGED", "UNESCAPE_AND_FORWARD")] {
+        let mut manager = json!({
+            "normalize_path": false, "path_with_escaped_slashes_action": custom,
+            "common_http_protocol_options": { "idle_timeout": "5s" },
+        });
+        read_requests(&told(entry.clone()), &mut manager, true);
+        let expected = json!({
+            "normalize_path": true, "merge_slashes": true, "path_with_escaped_slashes_action": expected,
+            "common_http_protocol_options": { "idle_timeout": "5s", "headers_with_underscores_action": "DROP_HEADER" },
+        });
+        assert_eq!(manager, expected);
+    }
+}
+
+#[test]
 fn services_learn_who_calls_unless_the_entry_hides_it() {
     for (hides, forwards) in [(false, "APPEND_FORWARD"), (true, "SANITIZE")] {
         let mut manager = json!({});
