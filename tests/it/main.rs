@@ -59,6 +59,7 @@ mod linearizability;
 mod lock;
 mod matrix;
 mod mesh_copies;
+mod mesh_differential;
 mod mesh_fail_closed;
 mod mesh_page;
 mod mesh_traffic;
