@@ -170,6 +170,8 @@ impl Signer {
         let parsed = Parsed::of(&der)?;
         let mut request = Request {
             raw_subject: Some(parsed.subject.to_vec()),
+            // Leaves carry this as their authority key identifier, and OpenSSL and BoringSSL match the two.
+            key_id: parsed.key_id.map(<[u8]>::to_vec),
             serial: serial.to_be_bytes().to_vec(),
             uris: parsed.uris().into_iter().map(str::to_owned).collect(),
             ..Request::new(Usage::Authority(None), now - EARLY, parsed.not_after)
@@ -253,6 +255,30 @@ mod tests {
         assert_eq!(proves_role(&chain, &trusting(&old), "web"), Ok(()));
         assert_eq!(proves_role(&chain[..1], &trusting(&new), "web"), Ok(()));
         assert!(proves_role(&chain[..1], &trusting(&old), "web").is_err());
+    }
+
+    #[test]
+    fn cross_signed_certificate_keeps_the_subject_key_identifier_of_an_operator_root() {
+        // 20 bytes, like the SHA-1 identifiers of OpenSSL and Vault.
+        let id = [7; 20];
+        let (key, private_key) = Key::generate().expect("a key");
+        let request = Request {
+            common_name: "operator".into(),
+            key_id: Some(id.to_vec()),
+            ..Request::new(Usage::Authority(None), now() - EARLY, now() + 3600)
+        };
+        let root_cert = pem_text("CERTIFICATE", &request.self_signed(&key).expect("a root"));
+        let new = make(&BuiltIn { private_key, root_cert, ..settings() }, CLUSTER, 2, now()).expect("a root");
+        let old = make(&settings(), CLUSTER, 1, now()).expect("a root");
+        let signer = |made: &Made| Signer::of(&made.state, now()).expect("a signer");
+        let cross = signer(&old).cross_sign(&new.root, 3, now()).expect("a cross-signed certificate");
+        let (leaf_key, _) = Key::generate().expect("a key");
+        let mut request = Request { dns: vec!["web".into()], ..Request::new(Usage::Mesh, now(), now() + 60) };
+        let leaf = signer(&new).sign(&mut request, leaf_key.public()).expect("a leaf");
+        let ders = [cross, leaf].map(|pem| certificate(&pem).expect("PEM"));
+        let [cross, leaf] = ders.each_ref().map(|der| Parsed::of(der).expect("a certificate"));
+        assert_eq!((cross.key_id, leaf.issuer_key_id), (Some(&id[..]), Some(&id[..])));
+        assert_eq!(cross.issuer_key_id_text(), old.root.signing_key_id);
     }
 
     #[test]

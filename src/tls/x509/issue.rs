@@ -65,6 +65,8 @@ impl Usage {
 pub struct Request {
     /// The subject of another certificate, DER. In a certificate it replaces the two names below; a CSR ignores it.
     pub raw_subject: Option<Vec<u8>>,
+    /// The subject key identifier. The default is the SHA-256 of the public key.
+    pub key_id: Option<Vec<u8>>,
     /// Organization of the subject; empty for none.
     pub organization: String,
     /// Common name of the subject; empty for none.
@@ -94,6 +96,7 @@ impl Request {
         rand::rng().fill_bytes(&mut serial);
         Request {
             raw_subject: None,
+            key_id: None,
             organization: String::new(),
             common_name: String::new(),
             serial,
@@ -126,6 +129,10 @@ impl Request {
         Ok(params)
     }
 
+    fn subject_key_id(&self, public: &[u8]) -> Vec<u8> {
+        self.key_id.clone().unwrap_or_else(|| key_id(public))
+    }
+
     fn params(&self, public: &[u8]) -> Result<CertificateParams, EncodeError> {
         let mut params = self.names()?;
         if let Some(subject) = &self.raw_subject {
@@ -141,7 +148,7 @@ impl Request {
         params.is_ca = self.usage.basic_constraints();
         params.key_usages = self.usage.key_usages();
         params.extended_key_usages = self.usage.extended_key_usages();
-        params.key_identifier_method = KeyIdMethod::PreSpecified(key_id(public));
+        params.key_identifier_method = KeyIdMethod::PreSpecified(self.subject_key_id(public));
         // rcgen panics on a constraint that is not ASCII.
         let subtree = |domain: &String| ia5_string(domain).map(|_| GeneralSubtree::DnsName(domain.clone()));
         let permitted_subtrees = self.permitted.iter().map(subtree).collect::<Result<_, _>>()?;
@@ -154,7 +161,7 @@ impl Request {
     /// # Errors
     /// A name or a date that cannot be encoded, or a key that cannot sign.
     pub fn self_signed(&self, key: &Key) -> Result<Vec<u8>, String> {
-        self.sign(key.public(), None, &key.id(), key).map_err(|error| error.to_string())
+        self.sign(key.public(), None, &self.subject_key_id(key.public()), key).map_err(|error| error.to_string())
     }
 
     /// Encodes and signs the certificate. Without `issuer_name` the issuer is the subject.
