@@ -16,6 +16,9 @@ use tribune_types::service::ConnectProxyConfig;
 /// Everything that one proxy is told.
 #[derive(Clone, derive_more::Debug, Default, PartialEq)]
 pub struct ProxyState {
+    /// The service kind of the registration, such as `connect-proxy`. It selects the Envoy extensions that apply.
+    #[debug(skip)]
+    pub kind: String,
     /// Who it is; without it nobody is let in from the mesh and nobody of the mesh is dialled.
     pub identity: Option<Arc<Identity>>,
     /// Where it listens.

@@ -134,6 +134,7 @@ impl State<'_> {
             (name, same(new, old))
         };
         ProxyState {
+            kind: proxy.kind.as_str().to_owned(),
             identity: identity.map(|identity| kept(identity, before.identity.as_ref())),
             listeners: self.parts.listeners.into_iter().map(listener).collect(),
             outbound: None,

@@ -9,13 +9,9 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use tribune_mesh::entries::JwtProvider;
-use tribune_mesh::entries::extensions::Arguments;
+use tribune_mesh::entries::extensions::for_proxy;
 use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
-use tribune_types::service::CONNECT_PROXY;
-
-/// Configures the callers of a service, and not its own proxy.
-const LAMBDA: &str = "builtin/aws/lambda";
 
 /// The Unix sockets and files that a proxy inside the agent may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -108,14 +104,8 @@ pub fn restrict(state: &ProxyState, kind: &str, paths: Option<&PathPolicy>) -> R
 
 /// Returns the first required extension that applies to a proxy of this kind.
 fn required_extension(state: &ProxyState, kind: &str) -> Option<Violation> {
-    let applies = |extension: &Arguments<'_>| {
-        let proxy_type = extension.part("Arguments").word("ProxyType");
-        extension.part("Required").0.as_bool() == Some(true)
-            && extension.word("Name") != LAMBDA
-            && kind == if proxy_type.is_empty() { CONNECT_PROXY } else { proxy_type }
-    };
-    let extension = state.settings.envoy_extensions.iter().map(Arguments).find(applies)?;
-    Some(Violation::RequiredExtension(extension.word("Name").to_owned()))
+    let extension = for_proxy(&state.settings.envoy_extensions, kind).find(|extension| extension.required)?;
+    Some(Violation::RequiredExtension(extension.name.to_owned()))
 }
 
 /// Returns the first socket of the proxy's own registration that is not allowed.

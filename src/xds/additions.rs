@@ -9,11 +9,10 @@ use crate::{mesh, names, rules, secrets, tokens};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tribune_mesh::entries::extensions::Arguments;
-use tribune_mesh::entries::parts::EnvoyExtension;
+use tribune_mesh::entries::extensions::{Arguments, ProxyExtension, for_proxy, is_builtin};
 use tribune_mesh::proxy_state::*;
 use tribune_types::GoDuration;
-use tribune_types::service::ConnectProxyConfig;
+use tribune_types::service::{API_GATEWAY, ConnectProxyConfig};
 
 /// The type of the filter that looks at requests.
 const MANAGER_TYPE: &str = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
@@ -220,6 +219,28 @@ fn managers(chain: &mut Value) -> impl Iterator<Item = &mut Value> {
     filters.map(|filter| &mut filter["typed_config"]).filter(is_manager)
 }
 
+/// The HTTP filter lists of a listener. An upgrade that has its own filters does not run `http_filters`.
+fn http_filter_lists(listener: &mut Value) -> Vec<&mut Value> {
+    let mut lists = Vec::new();
+    for (name, value) in chains(listener).flat_map(managers).filter_map(Value::as_object_mut).flatten() {
+        match (name.as_str(), value) {
+            ("http_filters", filters) => lists.push(filters),
+            ("upgrade_configs", Value::Array(upgrades)) => {
+                let filters = upgrades.iter_mut().filter_map(|upgrade| upgrade.get_mut("filters"));
+                lists.extend(filters.filter(|filters| filters.as_array().is_some_and(|list| !list.is_empty())));
+            }
+            _ => {}
+        }
+    }
+    lists
+}
+
+/// The network filter lists of a listener. A chain without filters closes its connections and must stay empty.
+fn network_filter_lists(listener: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let lists = chains(listener).filter_map(|chain| chain.get_mut("filters"));
+    lists.filter(|filters| filters.as_array().is_some_and(|list| !list.is_empty()))
+}
+
 /// Puts a filter first, or behind another one.
 fn insert(filters: &mut Value, filter: Value, behind: Option<&str>) {
     let Some(list) = filters.as_array_mut() else {
@@ -253,6 +274,25 @@ pub fn place(filters: &mut Value, filter: Value, wish: Arguments<'_>, behind: &s
     Ok(())
 }
 
+/// An HTTP filter is configured for an inbound listener whose protocol is TCP.
+struct NotHttp;
+
+impl From<NotHttp> for String {
+    fn from(NotHttp: NotHttp) -> String {
+        "an HTTP filter cannot run on a TCP listener".to_owned()
+    }
+}
+
+/// Adds an HTTP filter to a listener. An outbound filter skips TCP listeners, since a proxy's upstreams may mix protocols.
+fn add_http_filter(listener: &mut Value, filter: &Value, behind: Option<&str>, direction: &str) -> Result<(), NotHttp> {
+    let lists = http_filter_lists(listener);
+    if lists.is_empty() && direction == "inbound" {
+        return Err(NotHttp);
+    }
+    lists.into_iter().for_each(|filters| insert(filters, filter.clone(), behind));
+    Ok(())
+}
+
 /// A resource that extensions may change.
 pub struct Changed<'a> {
     /// The state that it belongs to.
@@ -269,14 +309,15 @@ pub struct Changed<'a> {
 type More = Vec<(String, Value)>;
 
 impl Changed<'_> {
-    /// Lets all extensions change a resource; with the clusters that they want besides. Nothing is left of a resource when one fails that must not.
+    /// Applies the proxy's extensions to a resource. Returns it with the additional clusters that they need.
+    ///
+    /// If a required extension fails, the result is the resource's replacement that rejects traffic.
     pub fn by_extensions(&self, mut value: Value) -> (Option<Value>, More) {
         let mut more = More::new();
-        for given in &self.state.settings.envoy_extensions {
-            let Ok(extension) = serde_json::from_value::<EnvoyExtension>(given.clone()) else { continue };
-            let arguments = Value::Object(extension.arguments.clone().into_iter().collect());
+        let extensions = for_proxy(&self.state.settings.envoy_extensions, &self.state.kind);
+        for ProxyExtension { name: extension, required, arguments } in extensions {
             let mut changed = value.clone();
-            let done = self.change(&extension.name, Arguments(&arguments), &mut changed, &mut more);
+            let done = self.change(extension, arguments, &mut changed, &mut more);
             let done = done.and_then(|()| {
                 let is_same = changed == value;
                 let good = if is_same { Ok(()) } else { encode(self.kind.message(), &changed).map(drop) };
@@ -284,35 +325,46 @@ impl Changed<'_> {
             });
             match done {
                 Ok(()) => value = changed,
+                Err(error) if required => {
+                    let message = "a required Envoy extension cannot be applied: the resource rejects all traffic";
+                    tracing::error!(target: "agent.envoy", extension, resource = self.name, error, "{message}");
+                    return (self.closed(), more);
+                }
                 Err(error) => {
-                    let (extension, required) = (&extension.name, extension.required);
-                    tracing::error!(target: "agent.envoy", extension, resource = self.name, required, error, "an extension fails");
-                    if required {
-                        return (None, more);
-                    }
+                    let message = "an optional Envoy extension cannot be applied and is skipped";
+                    tracing::error!(target: "agent.envoy", extension, resource = self.name, error, "{message}");
                 }
             }
         }
         (Some(value), more)
     }
 
+    /// Listeners and clusters are removed. Envoy would keep its last routes and endpoints, so those are sent empty.
+    fn closed(&self) -> Option<Value> {
+        match self.kind {
+            Kind::Routes => Some(json!({ "name": self.name })),
+            Kind::Endpoints => Some(json!({ "cluster_name": self.name })),
+            Kind::Listener | Kind::Cluster | Kind::Secret => None,
+        }
+    }
+
+    /// Returns whether this is a listener of the given direction. An API gateway's listeners are both inbound and outbound.
+    fn is_listener(&self, direction: &str) -> bool {
+        self.kind == Kind::Listener && (self.state.kind == API_GATEWAY || self.side.is_named(direction))
+    }
+
     fn change(&self, name: &str, given: Arguments<'_>, value: &mut Value, more: &mut More) -> Result<(), String> {
-        let is_listener = self.kind == Kind::Listener;
         match name {
             "builtin/property-override" => self.override_properties(given, value),
-            "builtin/lua" if is_listener && self.side.is_named(given.word("Listener")) => {
+            "builtin/lua" if self.is_listener(given.word("Listener")) => {
                 let settings = json!({ "default_source_code": { "inline_string": given.word("Script") } });
-                self.add_filter(value, named("envoy.filters.http.lua", "filters.http.lua.v3.Lua", settings), None);
-                Ok(())
+                let filter = named("envoy.filters.http.lua", "filters.http.lua.v3.Lua", settings);
+                Ok(add_http_filter(value, &filter, None, given.word("Listener"))?)
             }
-            "builtin/wasm" if is_listener && self.side.is_named(given.word("ListenerType")) => {
-                self.add_wasm(given, value)
-            }
+            "builtin/wasm" if self.is_listener(given.word("ListenerType")) => self.add_wasm(given, value),
             // who may call is asked where calls come in
-            "builtin/ext-authz" if is_listener && self.side == Side::Inbound => {
-                self.add_authorization(given, value, more)
-            }
-            "builtin/otel-access-logging" if is_listener && self.side.is_named(given.word("ListenerType")) => {
+            "builtin/ext-authz" if self.is_listener("inbound") => self.add_authorization(given, value, more),
+            "builtin/otel-access-logging" if self.is_listener(given.word("ListenerType")) => {
                 let config = given.part("Config");
                 let (service, _) = self.asked(config, "local_otel_access_log", more)?;
                 let name = Some(config.word("LogName")).filter(|name| !name.is_empty()).unwrap_or("otel_log");
@@ -333,13 +385,9 @@ impl Changed<'_> {
                 }
                 Ok(())
             }
+            // Entries that Consul wrote may name other extensions.
+            _ if self.kind == Kind::Listener && !is_builtin(name) => Err(format!("{name} is not supported")),
             _ => Ok(()),
-        }
-    }
-
-    fn add_filter(&self, listener: &mut Value, filter: Value, behind: Option<&str>) {
-        for manager in chains(listener).flat_map(managers) {
-            insert(&mut manager["http_filters"], filter.clone(), behind);
         }
     }
 
@@ -448,18 +496,15 @@ impl Changed<'_> {
                 return Err("connections that are not HTTP can be asked about by gRPC alone".to_owned());
             }
             let filter = named("envoy.filters.network.ext_authz", "filters.network.ext_authz.v3.ExtAuthz", settings);
-            return chains(value).try_for_each(|chain| {
-                place(&mut chain["filters"], filter.clone(), wish, "envoy.filters.network.rbac")
-            });
+            return network_filter_lists(value)
+                .try_for_each(|filters| place(filters, filter.clone(), wish, "envoy.filters.network.rbac"));
         }
         copy(config, &ASKED_OF_REQUESTS, kind, &mut settings)?;
         if let Some(status) = config.part("StatusOnError").0.as_u64() {
             settings["status_on_error"] = json!({ "code": status });
         }
         let filter = named("envoy.filters.http.ext_authz", "filters.http.ext_authz.v3.ExtAuthz", settings);
-        chains(value)
-            .flat_map(managers)
-            .try_for_each(|manager| place(&mut manager["http_filters"], filter.clone(), wish, RBAC))
+        http_filter_lists(value).into_iter().try_for_each(|filters| place(filters, filter.clone(), wish, RBAC))
     }
 
     fn add_wasm(&self, given: Arguments<'_>, value: &mut Value) -> Result<(), String> {
@@ -502,7 +547,8 @@ impl Changed<'_> {
             chains(value)
                 .for_each(|chain| insert(&mut chain["filters"], filter.clone(), Some("envoy.filters.network.rbac")));
         } else {
-            self.add_filter(value, named("envoy.filters.http.wasm", "filters.http.wasm.v3.Wasm", settings), Some(RBAC));
+            let filter = named("envoy.filters.http.wasm", "filters.http.wasm.v3.Wasm", settings);
+            add_http_filter(value, &filter, Some(RBAC), given.word("ListenerType"))?;
         }
         Ok(())
     }

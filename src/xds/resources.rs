@@ -83,6 +83,7 @@ type Part = Vec<(Kind, String, Resource)>;
 /// Translates one state after the other. What did not change since the last is not encoded again.
 pub struct Translator {
     datacenter: String,
+    kind: String,
     clusters: BTreeMap<String, (Arc<Cluster>, Part)>,
     identity: Option<(Arc<Identity>, Part)>,
     settings: Arc<ConnectProxyConfig>,
@@ -147,6 +148,7 @@ impl Translator {
     pub fn new(datacenter: &str) -> Translator {
         Translator {
             datacenter: datacenter.to_owned(),
+            kind: String::new(),
             clusters: BTreeMap::new(),
             identity: None,
             settings: Arc::default(),
@@ -166,7 +168,9 @@ impl Translator {
                 (identity, part)
             });
         }
-        let is_same = Arc::ptr_eq(&self.settings, &state.settings) && self.mesh == state.mesh;
+        let is_same =
+            Arc::ptr_eq(&self.settings, &state.settings) && self.mesh == state.mesh && self.kind == state.kind;
+        self.kind.clone_from(&state.kind);
         (self.settings, self.mesh) = (state.settings.clone(), state.mesh.clone());
         self.clusters
             .retain(|key, (old, _)| is_same && state.clusters.get(key).is_some_and(|new| Arc::ptr_eq(old, new)));

@@ -1,6 +1,6 @@
 //! The mesh fails closed: agent restarts under Envoy, required extensions, socket paths and exposed checks.
 
-use crate::mesh_traffic::{Start, scenarios};
+use crate::mesh_traffic::{Start, gateway, scenarios};
 use crate::support::cluster::*;
 use crate::support::mesh::*;
 use crate::support::*;
@@ -127,6 +127,82 @@ fn proxy_process_does_not_listen_while_an_extension_is_required() {
     let proxy = connect_proxy(&agent, &["-sidecar-for", "api"]);
     wait_until("the reason in the log", || proxy.log().contains("required Envoy extension builtin/ext-authz"));
     assert!(TcpStream::connect((agent.address.as_str(), 21000)).is_err());
+}
+
+/// Routes port 8081 of the API gateway `front` to the service `api`. Returns the address of that port.
+fn route_api_gateway(agent: &TestAgent) -> String {
+    service(agent, "api", web_server("api")).register(agent);
+    for entry in [
+        json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }),
+        json!({ "Kind": "api-gateway", "Name": "front", "Listeners": [{ "Name": "web", "Port": 8081, "Protocol": "http" }] }),
+        json!({ "Kind": "http-route", "Name": "shop", "Parents": [{ "Name": "front", "SectionName": "web" }],
+            "Rules": [{ "Services": [{ "Name": "api" }] }] }),
+    ] {
+        agent.put_ok("/v1/config", entry.to_string());
+    }
+    format!("{}:8081", agent.address)
+}
+
+/// Sets the required extensions of the API gateway `front`, by name and arguments.
+fn require_on_gateway(agent: &TestAgent, extensions: &[(&str, Value)]) {
+    let extension =
+        |(name, arguments): &(&str, Value)| json!({ "Name": name, "Required": true, "Arguments": arguments });
+    let extensions: Vec<Value> = extensions.iter().map(extension).collect();
+    let defaults = json!({ "Kind": "service-defaults", "Name": "front", "EnvoyExtensions": extensions });
+    agent.put_ok("/v1/config", defaults.to_string());
+}
+
+/// Returns a Lua extension that responds to every request with this status.
+fn lua_responding(proxy_type: &str, listener: &str, status: u16) -> (&'static str, Value) {
+    let script = format!("function envoy_on_request(h) h:respond({{[':status'] = '{status}'}}, '') end");
+    ("builtin/lua", json!({ "ProxyType": proxy_type, "Listener": listener, "Script": script }))
+}
+
+/// Returns an ext-authz extension for API gateways.
+fn gateway_ext_authz(target: &Value) -> (&'static str, Value) {
+    let config = json!({ "GrpcService": { "Target": target } });
+    ("builtin/ext-authz", json!({ "ProxyType": "api-gateway", "ListenerType": "inbound", "Config": config }))
+}
+
+#[test]
+fn envoy_api_gateway_applies_its_extensions_or_stops_listening() {
+    if !has_envoy() {
+        return;
+    }
+    let agent = dev().start();
+    let front = route_api_gateway(&agent);
+    let _api = connect_envoy(&agent, &["-sidecar-for", "api"]);
+    let _front = gateway(&agent, connect_envoy, "api", "front");
+    wait_until("the route", || status(&front, "/") == Some(200));
+    require_on_gateway(&agent, &[lua_responding("api-gateway", "inbound", 401)]);
+    wait_until("the inbound script", || status(&front, "/") == Some(401));
+    require_on_gateway(&agent, &[lua_responding("api-gateway", "outbound", 402)]);
+    wait_until("the outbound script", || status(&front, "/") == Some(402));
+    require_on_gateway(&agent, &[lua_responding("connect-proxy", "outbound", 402)]);
+    wait_until("a script for sidecars is ignored", || status(&front, "/") == Some(200));
+    require_on_gateway(&agent, &[gateway_ext_authz(&json!({ "URI": "127.0.0.1:1" }))]);
+    wait_until("ext-authz denies", || status(&front, "/") == Some(403));
+    require_on_gateway(&agent, &[gateway_ext_authz(&json!({ "Service": { "Name": "absent" } }))]);
+    wait_until("no response", || {
+        let status = status(&front, "/");
+        assert_ne!(status, Some(200), "a request bypassed ext-authz");
+        status.is_none()
+    });
+    let log = agent.log();
+    assert!(log.contains("a required Envoy extension cannot be applied") && log.contains("absent is no upstream"));
+}
+
+#[test]
+fn built_in_api_gateway_stops_listening_for_its_own_required_extensions_only() {
+    let agent = dev().start();
+    let front = route_api_gateway(&agent);
+    require_on_gateway(&agent, &[lua_responding("connect-proxy", "outbound", 402)]);
+    let _api = connect_proxy(&agent, &["-sidecar-for", "api"]);
+    let proxy = gateway(&agent, connect_proxy, "api", "front");
+    wait_until("the route", || status(&front, "/") == Some(200));
+    require_on_gateway(&agent, &[gateway_ext_authz(&json!({ "URI": "127.0.0.1:1" }))]);
+    wait_until("the reason in the log", || proxy.log().contains("required Envoy extension builtin/ext-authz"));
+    wait_until("a closed port", || TcpStream::connect(&front).is_err());
 }
 
 /// Serves HTTP on a Unix socket.

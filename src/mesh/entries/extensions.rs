@@ -3,6 +3,7 @@
 use super::parts::EnvoyExtension;
 use crate::proxy_state::Function;
 use serde_json::Value;
+use tribune_types::service::{API_GATEWAY, CONNECT_PROXY};
 use tribune_types::validate::error_list;
 use tribune_types::{GoDuration, go_quote};
 
@@ -124,6 +125,37 @@ const EXTENSIONS: [(&str, Check, Names); 6] = [
         ],
     ),
 ];
+
+/// An extension that configures a proxy.
+#[derive(Clone, Copy)]
+pub struct ProxyExtension<'a> {
+    /// Its name, such as `builtin/lua`.
+    pub name: &'a str,
+    /// Whether the proxy must reject traffic if the extension cannot be applied.
+    pub required: bool,
+    /// Its arguments.
+    pub arguments: Arguments<'a>,
+}
+
+/// Returns the extensions whose `ProxyType` (by default `connect-proxy`) is this service kind.
+///
+/// The Lambda extension is left out: it configures the callers of a service, not its own proxy.
+pub fn for_proxy<'a>(extensions: &'a [Value], kind: &'a str) -> impl Iterator<Item = ProxyExtension<'a>> {
+    let read = |extension: Arguments<'a>| ProxyExtension {
+        name: extension.word("Name"),
+        required: extension.part("Required").0.as_bool() == Some(true),
+        arguments: extension.part("Arguments"),
+    };
+    extensions.iter().map(Arguments).map(read).filter(move |extension| {
+        let proxy_type = extension.arguments.word("ProxyType");
+        extension.name != LAMBDA && kind == if proxy_type.is_empty() { CONNECT_PROXY } else { proxy_type }
+    })
+}
+
+/// Returns whether an extension with this name is implemented.
+pub fn is_builtin(name: &str) -> bool {
+    EXTENSIONS.iter().any(|(known, ..)| *known == name)
+}
 
 /// What is wrong with a list of extensions.
 pub fn extension_errors(extensions: &[EnvoyExtension]) -> Vec<String> {
@@ -365,7 +397,7 @@ fn lua(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
 }
 
 fn authorization(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
-    arguments.one_of("ProxyType", &PROXY, errors);
+    arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
     arguments.one_of("ListenerType", &SIDES[..2], errors);
     arguments.part("Config").one_of("TransportApiVersion", &["", "V3"], errors);
     let place = arguments.part("InsertOptions");

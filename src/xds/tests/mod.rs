@@ -2,6 +2,7 @@
 
 mod additions;
 mod exchange;
+mod extensions;
 mod mesh;
 mod messages;
 mod rules;
@@ -53,6 +54,7 @@ fn listener(name: &str, port: u16, cluster: &str, protocol: Protocol) -> Arc<Lis
 fn reaching(services: &[&str], protocol: Protocol) -> ProxyState {
     let ports = (9000..).zip(services);
     ProxyState {
+        kind: tribune_types::service::CONNECT_PROXY.to_owned(),
         identity: Some(Arc::new(Identity { chain: "C".into(), key: "K".into(), ..Identity::default() })),
         listeners: ports.map(|(port, service)| listener(service, port, service, protocol)).collect(),
         clusters: services.iter().map(|service| ((*service).to_owned(), cluster(service, true))).collect(),
