@@ -70,6 +70,19 @@ impl Server {
         Some(format!("{}:{port}", row.address))
     }
 
+    /// Checks an establishment secret before anything is proposed. The state machine checks it again, so it is used only once.
+    fn check_establishment(&self, peer_id: &str, secret: &str) -> Result<(), Error> {
+        let state = self.store().snapshot();
+        if !state.peering_with_id(peer_id).is_some_and(|peering| peering.is_active()) {
+            return Err(Error::not_found(format!("unknown peering {peer_id:?} for secret")));
+        }
+        let stored = state.peering_secrets(peer_id).and_then(|secrets| secrets.establishment.clone());
+        match stored.is_some_and(|stored| is_same(&stored.secret_id, secret)) {
+            true => Ok(()),
+            false => Err(Error::denied("invalid peering establishment secret")),
+        }
+    }
+
     /// The peering of a stream, if its secret is the right one. A new secret takes the place of the old one.
     async fn check_open(&self, open: &Open) -> Result<Peering, PeerError> {
         let state = self.store().snapshot();
@@ -114,6 +127,7 @@ impl Peers for Server {
     fn exchange(&self, peer_id: String, establishment: String) -> BoxFuture<'_, Result<String, PeerError>> {
         Box::pin(async move {
             self.admit_peer("PeerStream.ExchangeSecret", [&peer_id, &establishment])?;
+            self.check_establishment(&peer_id, &establishment).map_err(refusal)?;
             let stream = uuid::Uuid::new_v4().to_string();
             let change = SecretsChange { op: SecretsOp::Exchange, peer_id, establishment, stream: stream.clone() };
             self.apply(Command::PeeringSecrets(change), "").await.map_err(refusal)?;
