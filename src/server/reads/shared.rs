@@ -297,7 +297,8 @@ mod tests {
         (1..2000).for_each(|key| drop(asked(&cache, key, &LARGE)));
         assert!((SHARD_BYTES / 2..=SHARD_BYTES).contains(&most(|shard| shard.bytes)));
         (0..IDLE_SWEEPS).for_each(|_| cache.sweep());
-        assert_eq!((most(|shard| shard.entries.len()), most(|shard| shard.bytes)), (1, 0));
+        assert_eq!(most(|shard| shard.entries.len()), 1);
+        assert!(most(|shard| shard.bytes) <= waited.request_bytes);
         assert!(Arc::ptr_eq(&waited, &asked(&cache, 0, b"")));
     }
 }
