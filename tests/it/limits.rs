@@ -383,7 +383,7 @@ fn what_cannot_be_stored_is_refused_before_the_log_and_by_every_agent() {
     wait_until("the client agent", || client.try_put("/v1/kv/a", "x").is_ok_and(|answer| answer.status == 200));
     let follower = &cluster.servers[cluster.follower()];
     // short in JSON, long with all their fields
-    let upstream = |n: usize| format!("{{\"DestinationName\":\"{n:0400}\",\"LocalBindPort\":{n}}}");
+    let upstream = |n: usize| format!("{{\"DestinationName\":\"{n:0475}\",\"LocalBindPort\":{n}}}");
     let upstreams = (1..4000).map(upstream).collect::<Vec<_>>().join(",");
     let proxy = format!("{{\"DestinationServiceName\":\"w\",\"Upstreams\":[{upstreams}]}}");
     let service = format!("{{\"Name\":\"web\",\"Kind\":\"connect-proxy\",\"Port\":1,\"Proxy\":{proxy}}}");

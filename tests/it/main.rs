@@ -12,6 +12,7 @@ mod acl;
 mod acl_login;
 mod acl_state;
 mod agent;
+mod amplification;
 mod audit;
 mod auto_config;
 mod auto_encrypt;

@@ -4,7 +4,7 @@ mod agents;
 mod hidden;
 mod page;
 mod reference;
-mod table;
+pub mod table;
 mod world;
 
 use crate::support::{Response, request_within};

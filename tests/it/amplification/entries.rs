@@ -1,6 +1,7 @@
 //! Amplification tests for config entries and peer imports: a request of up to 1 MiB must not grow the agent's memory by more than
 //! 64 MiB, and an unauthorized request must not add a Raft log entry.
 
+use super::{LOG_ATTEMPTS, bounded, last_log_index};
 use crate::peering::{outgoing, stranger};
 use crate::support::*;
 use futures::StreamExt;
@@ -11,7 +12,6 @@ use tribune_mesh::shape::Shape;
 use tribune_rpc::peerstream::messages::{self, Open, Payload, ReplicationMessage, Resource, Topic};
 use tribune_types::{CheckServiceNode, Node, NodeService};
 
-const MAX_GROWTH_MIB: u64 = 64;
 const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// A pattern of six bytes that compiles to about 200 KiB.
@@ -32,26 +32,9 @@ fn server_and_token() -> (TestAgent, String) {
     (agent, token)
 }
 
-/// Runs an action and asserts that the agent's peak RSS stays within the limit.
-#[track_caller]
-fn bounded<T>(agent: &TestAgent, what: &str, action: impl FnOnce() -> T) -> T {
-    std::fs::write(format!("/proc/{}/clear_refs", agent.child.id()), "5").expect("the peak RSS can be reset");
-    let before = agent.memory("VmRSS");
-    let result = action();
-    let growth = agent.memory("VmHWM").saturating_sub(before);
-    assert!(growth <= MAX_GROWTH_MIB, "{what}: +{growth} MiB");
-    result
-}
-
 #[track_caller]
 fn write(agent: &TestAgent, token: &str, body: &Value) -> Response {
     bounded(agent, "write", || agent.send_as(token, "PUT", "/v1/config", body.to_string()))
-}
-
-fn last_log_index(agent: &TestAgent) -> Value {
-    let index = agent.get("/v1/agent/self").json()["Stats"]["raft"]["last_log_index"].clone();
-    assert!(!index.is_null());
-    index
 }
 
 /// Asserts that an action adds no log entry. The server also writes on its own, so one quiet attempt is enough.
@@ -62,7 +45,7 @@ fn assert_not_logged(agent: &TestAgent, what: &str, mut action: impl FnMut()) {
         action();
         last_log_index(agent) == before
     };
-    assert!((0..5).any(is_quiet), "{what} adds a log entry");
+    assert!((0..LOG_ATTEMPTS).any(is_quiet), "{what} adds a log entry");
 }
 
 /// Returns a spelling of [`SIDECAR`] with the letters in upper case that `bits` selects.
@@ -259,7 +242,6 @@ fn concurrent_config_entry_writes_cannot_form_a_cycle() {
 fn peer_imports_do_not_amplify() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let agent = server().start();
-    wait_until("the CA roots", || agent.get("/v1/connect/ca/roots").text().contains("BEGIN CERTIFICATE"));
     let (token, mut client) = stranger(&runtime, &agent, "other");
     let field = |name: &str| token[name].as_str().expect("a string").to_owned();
     let secret = runtime.block_on(client.exchange(&field("PeerID"), &field("EstablishmentSecret"))).expect("a secret");

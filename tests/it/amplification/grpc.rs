@@ -1,5 +1,6 @@
 //! Untrusted input on the gRPC listeners: memory amplification, authorization order, deadlines and token revocation.
 
+use super::{MAX_GROWTH_MIB, PeakMemory, last_log_index};
 use crate::support::tls::{Authority, Life, careless_client};
 use crate::support::*;
 use futures::{StreamExt, stream};
@@ -15,7 +16,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tribune_rpc::peerstream;
 
-const MAX_GROWTH_MIB: u64 = 64;
 const WEB: &str = r#"service "web" { policy = "write" }"#;
 const XDS: &str = "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
@@ -138,14 +138,9 @@ fn inputs(number: u32, size: usize) -> [(&'static str, Vec<u8>); 5] {
 
 /// Growth of the agent's peak resident memory during `work`, in MiB.
 async fn growth(agent: &TestAgent, work: impl Future<Output = ()>) -> u64 {
-    std::fs::write(format!("/proc/{}/clear_refs", agent.child.id()), "5").expect("the peak is reset");
-    let before = agent.memory("VmHWM");
+    let peak = PeakMemory::reset(agent);
     work.await;
-    agent.memory("VmHWM").saturating_sub(before)
-}
-
-fn last_log_index(agent: &TestAgent) -> String {
-    agent.get("/v1/agent/self").json()["Stats"]["raft"]["last_log_index"].as_str().expect("an index").to_owned()
+    peak.growth_mib()
 }
 
 /// Waits until the agent serves the peering certificate.
@@ -196,8 +191,7 @@ async fn no_grpc_request_amplifies_memory_or_writes_without_permission() {
                         );
                     }
                 }
-                // Known gap: ExchangeSecret checks its secret in the state machine, after the proposal.
-                if path.ends_with("/ExchangeSecret") || last_log_index(&agent) == index {
+                if last_log_index(&agent) == index {
                     break;
                 }
                 attempts += 1;
