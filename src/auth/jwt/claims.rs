@@ -83,6 +83,11 @@ impl Times {
     }
 }
 
+/// Returns whether a token names an audience (RFC 7519, section 4.1.3).
+pub(super) fn has_audience(claims: &Map<String, Value>) -> bool {
+    claims.get("aud").is_some_and(|audience| audience.as_array().is_none_or(|names| !names.is_empty()))
+}
+
 /// One of the bound audiences must be an audience of the token.
 ///
 /// # Errors

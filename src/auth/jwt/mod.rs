@@ -38,7 +38,7 @@ pub struct JwtConfig {
     pub oidc_discovery_ca_cert: String,
     /// Signature algorithms; empty means RS256.
     pub supported_algs: Vec<String>,
-    /// One of these must be an audience; empty accepts all.
+    /// One of these must be an audience. If empty, a token must have no audience, except with OIDC discovery.
     pub bound_audiences: Vec<String>,
     /// The issuer; empty accepts all.
     pub bound_issuer: String,
@@ -212,6 +212,14 @@ impl Validator {
         let bound = [Some(self.config.bound_issuer.as_str()).filter(|issuer| !issuer.is_empty()), issuer.as_deref()];
         if bound.into_iter().flatten().any(|wanted| wanted != found) {
             return Err(format!("error validating claims: invalid issuer (iss) claim {found:?}"));
+        }
+        // A token with an audience was issued for another application unless that audience is bound. Consul makes an exception
+        // for OIDC discovery, since every ID token has one.
+        if self.config.bound_audiences.is_empty()
+            && self.config.oidc_discovery_url.is_empty()
+            && claims::has_audience(&claims)
+        {
+            return Err("error validating claims: audience claim found in JWT but no audiences are bound".to_owned());
         }
         claims::check_audience(&claims, &self.config.bound_audiences)?;
         let value = claims::values(&claims, &self.config.claim_mappings)?;

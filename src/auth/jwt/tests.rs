@@ -71,6 +71,18 @@ fn fixed(signer: &Signer) -> Validator {
 const NOW: i64 = 1_700_000_000;
 
 #[tokio::test]
+async fn a_token_with_an_audience_needs_bound_audiences() {
+    let signer = Signer::new();
+    let config = json!({"JWTValidationPubKeys": [signer.pem()], "JWTSupportedAlgs": ["ES256"]});
+    let validator = validator(config).expect("valid");
+    for (audience, accepted) in [(json!("other"), false), (json!(["other"]), false), (json!([]), true)] {
+        let result = validator.validate_at(&signer.token(&json!({"aud": audience, "exp": NOW + 60})), NOW).await;
+        assert_eq!(result.is_ok(), accepted, "{audience}");
+    }
+    assert!(validator.validate_at(&signer.token(&json!({"exp": NOW + 60})), NOW).await.is_ok());
+}
+
+#[tokio::test]
 async fn a_token_of_a_known_key_becomes_an_identity() {
     let signer = Signer::new();
     let validator = fixed(&signer);
