@@ -12,6 +12,12 @@ const MAX_REPEAT: u32 = 1000;
 pub const MAX_BYTES: usize = 4 << 10;
 /// Most memory of a compiled pattern, and most of what it remembers while it runs, bytes. It bounds the time of both, too.
 pub const MAX_COMPILED: usize = 256 << 10;
+/// Maximum cost of the wide character classes in a pattern. The `regex` crate expands them before it applies its size limit. Each
+/// costs 1, or [`FOLDED_CLASS_COST`] if it is case-insensitive, because folding visits up to a million characters.
+const MAX_CLASS_COST: usize = 64;
+const FOLDED_CLASS_COST: usize = 16;
+/// A range of more characters than this is a wide class, like a Unicode property or a negated class inside brackets.
+const WIDE_RANGE: u32 = 4096;
 
 /// Compiles a Go pattern; the error is Go's text (`error parsing regexp: ...`). Everything that takes a pattern from others gets
 /// it from here, and so within bounds.
@@ -23,9 +29,8 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
             pattern.len()
         ));
     }
-    let translated = Translator { pattern, at: 0, out: String::with_capacity(pattern.len() + 8) }
-        .run()
-        .map_err(|(reason, part)| format!("error parsing regexp: {reason}: `{part}`"))?;
+    let translated =
+        Translator::new(pattern).run().map_err(|(reason, part)| format!("error parsing regexp: {reason}: `{part}`"))?;
     let built = RegexBuilder::new(&translated).size_limit(MAX_COMPILED).dfa_size_limit(MAX_COMPILED).build();
     built.map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => {
@@ -52,7 +57,7 @@ pub fn compiled_size(pattern: &str) -> usize {
     if pattern.len() > MAX_BYTES {
         return MAX_COMPILED;
     }
-    let Ok(translated) = (Translator { pattern, at: 0, out: String::new() }).run() else { return MAX_COMPILED };
+    let Ok(translated) = Translator::new(pattern).run() else { return MAX_COMPILED };
     let anchored = format!("^(?:{translated})$");
     let fits = |limit: &usize| RegexBuilder::new(&anchored).size_limit(*limit).build().is_ok();
     [MAX_COMPILED / 64, MAX_COMPILED / 16, MAX_COMPILED / 4].into_iter().find(fits).unwrap_or(MAX_COMPILED)
@@ -69,6 +74,10 @@ struct Translator<'p> {
     pattern: &'p str,
     at: usize,
     out: String,
+    /// Whether any part so far is case-insensitive.
+    folds_case: bool,
+    /// Cost of the wide classes so far; see [`MAX_CLASS_COST`].
+    class_cost: usize,
 }
 
 const BAD_ESCAPE: &str = "invalid escape sequence";
@@ -89,6 +98,19 @@ fn perl_class(letter: char) -> Option<(&'static str, bool)> {
 }
 
 impl<'p> Translator<'p> {
+    fn new(pattern: &'p str) -> Self {
+        Translator { pattern, at: 0, out: String::with_capacity(pattern.len() + 8), folds_case: false, class_cost: 0 }
+    }
+
+    fn charge_wide_class(&mut self) -> Step<'p> {
+        self.class_cost += if self.folds_case { FOLDED_CLASS_COST } else { 1 };
+        if self.class_cost > MAX_CLASS_COST {
+            limits::FILTER_PATTERNS.exceeded();
+            return Err(("expression too large", self.pattern));
+        }
+        Ok(())
+    }
+
     fn rest(&self) -> &'p str {
         &self.pattern[self.at..]
     }
@@ -210,7 +232,8 @@ impl<'p> Translator<'p> {
         for (offset, c) in rest.char_indices().skip(2) {
             let end = offset + c.len_utf8();
             match c {
-                'i' | 'm' | 's' | 'U' => seen = true,
+                'i' => (seen, self.folds_case) = (true, self.folds_case || !negative),
+                'm' | 's' | 'U' => seen = true,
                 '-' if !negative => (negative, seen) = (true, false),
                 ':' | ')' if !negative || seen => {
                     if end > "(?)".len() || c == ':' {
@@ -254,6 +277,9 @@ impl<'p> Translator<'p> {
                         if !is_posix(name) {
                             return Err((BAD_RANGE, name));
                         }
+                        if self.folds_case && name.starts_with("[:^") {
+                            self.charge_wide_class()?;
+                        }
                         self.out.push_str(name);
                         self.at += name.len();
                         first = false;
@@ -263,6 +289,9 @@ impl<'p> Translator<'p> {
                 '\\' => {
                     let letter = self.rest().chars().nth(1);
                     if let Some((set, negated)) = letter.and_then(perl_class) {
+                        if self.folds_case && negated {
+                            self.charge_wide_class()?;
+                        }
                         self.out.push_str(&if negated { format!("[^{set}]") } else { set.to_owned() });
                         self.at += 2;
                         first = false;
@@ -285,6 +314,9 @@ impl<'p> Translator<'p> {
                 if high < low {
                     return Err((BAD_RANGE, &self.pattern[start..self.at]));
                 }
+            }
+            if self.folds_case && high - low > WIDE_RANGE {
+                self.charge_wide_class()?;
             }
             self.out.push_str(&format!("\\x{{{low:X}}}-\\x{{{high:X}}}"));
         }
@@ -335,6 +367,7 @@ impl<'p> Translator<'p> {
 
     /// `\pN`, `\p{Greek}`, `\p{^Greek}`.
     fn property(&mut self) -> Step<'p> {
+        self.charge_wide_class()?;
         let rest = self.rest();
         let len = match rest[2..].chars().next() {
             Some('{') => rest.find('}').ok_or((BAD_RANGE, rest))? + 1,
