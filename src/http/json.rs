@@ -23,6 +23,12 @@ pub enum Style {
 /// One indentation step.
 const INDENT: &[u8] = b"    ";
 
+/// Levels of indentation that are always written. The API's own types are not nested deeper.
+const FREE_INDENT_LEVELS: usize = 12;
+
+/// Upper bound on the indentation beyond [`FREE_INDENT_LEVELS`] in one document, in bytes.
+const MAX_DEEP_INDENT_BYTES: usize = 4 << 20;
+
 /// Encodes a value.
 ///
 /// # Errors
@@ -43,7 +49,7 @@ pub fn write<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T, style: Style) 
             value.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, GoFormat(CompactFormatter)))
         }
         Style::Indented | Style::Pretty => {
-            let format = GoFormat(PrettyFormatter::with_indent(INDENT));
+            let format = GoFormat(Indenter { pretty: PrettyFormatter::with_indent(INDENT), depth: 0, deep_bytes: 0 });
             value.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, format))
         }
     };
@@ -76,6 +82,41 @@ impl<T: Serialize> Serialize for NullTags<T> {
         let mut value = serde_json::to_value(&self.0).map_err(serde::ser::Error::custom)?;
         change(&mut value);
         value.serialize(serializer)
+    }
+}
+
+/// Indents a document until [`MAX_DEEP_INDENT_BYTES`] is used up, and writes the rest without whitespace. Otherwise a stored value
+/// of one byte inside a hundred arrays would take 400 bytes in the response.
+struct Indenter {
+    pretty: PrettyFormatter<'static>,
+    depth: usize,
+    deep_bytes: usize,
+}
+
+macro_rules! indent {
+    ($($name:ident($($arg:ident: $ty:ty),*) $levels:literal;)*) => {$(
+        fn $name<W: ?Sized + Write>(&mut self, writer: &mut W $(, $arg: $ty)*) -> io::Result<()> {
+            if self.deep_bytes > MAX_DEEP_INDENT_BYTES {
+                return CompactFormatter.$name(writer $(, $arg)*);
+            }
+            self.depth = self.depth.saturating_add_signed($levels);
+            self.deep_bytes += self.depth.saturating_sub(FREE_INDENT_LEVELS) * INDENT.len();
+            self.pretty.$name(writer $(, $arg)*)
+        }
+    )*};
+}
+
+impl Formatter for Indenter {
+    indent! {
+        begin_array() 1;
+        end_array() -1;
+        begin_array_value(first: bool) 0;
+        end_array_value() 0;
+        begin_object() 1;
+        end_object() -1;
+        begin_object_key(first: bool) 0;
+        begin_object_value() 0;
+        end_object_value() 0;
     }
 }
 
