@@ -90,13 +90,15 @@ fn put_gateway(settings: &mut Settings, gateway: &MeshGateway) {
     }
 }
 
-/// Checks the size of the settings that [`resolve`] copies for each upstream.
+/// Checks the size of the settings that [`resolve`] copies for each upstream. Returns an estimate of all that it copies from the
+/// entries, in bytes.
 ///
 /// # Errors
 /// The copies exceed [`MAX_REPEATED_BYTES`].
-pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Result<(), Exceeded> {
+pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Result<usize, Exceeded> {
     let (global, own) =
         (entries.named(Kind::ProxyDefaults, GLOBAL), entries.named(Kind::ServiceDefaults, &request.name));
+    let entry_bytes: usize = global.iter().chain(&own).map(|entry| entry.heap_bytes()).sum();
     let (global, own) = (global.as_deref().and_then(ProxyDefaults::of), own.as_deref().and_then(ServiceDefaults::of));
     let upstreams = own.and_then(|own| own.upstream_config.as_ref());
     let global_bytes = |global: &ProxyDefaults| {
@@ -110,15 +112,14 @@ pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Resu
     let used = request.used();
     let overridden = upstreams.iter().flat_map(|upstreams| &upstreams.overrides).map(|upstream| &upstream.name);
     let names = used.iter().map(|upstream| &upstream.service_name.name).chain(overridden);
-    let bytes = names.map(|name| shared + own_protocol(entries, name).len());
-    let mut totals = bytes.scan(0, |total, bytes| {
-        *total += bytes;
-        Some(*total)
-    });
-    match totals.any(|total| total > MAX_REPEATED_BYTES) {
-        true => Err(Exceeded::Repeated("the default settings for each upstream")),
-        false => Ok(()),
+    let mut repeated = 0;
+    for name in names {
+        repeated += shared + own_protocol(entries, name).len();
+        if repeated > MAX_REPEATED_BYTES {
+            return Err(Exceeded::Repeated("the default settings for each upstream"));
+        }
     }
+    Ok(entry_bytes + repeated)
 }
 
 /// Returns the protocol in the `service-defaults` of a service, or an empty string.

@@ -2,8 +2,12 @@
 
 use crate::ReadContext;
 use std::sync::Arc;
+use tribune_mesh::budget::{Exceeded, MAX_REPEATED_BYTES};
 use tribune_mesh::resolve::{check_size, merge, question, resolve};
 use tribune_types::{CheckServiceNode, Index, NodeService, Result, ServiceNode};
+
+/// Central configuration that each proxy in a response may have without counting towards [`MAX_REPEATED_BYTES`], in bytes.
+const FREE_BYTES_PER_PROXY: usize = 32 << 10;
 
 /// A row with a registration.
 pub(crate) trait Registered {
@@ -48,10 +52,16 @@ impl Registered for ServiceNode {
 
 /// Completes registrations, and moves the index of the answer to the last change of an entry.
 pub(crate) fn complete<T: Registered>(cx: &mut ReadContext<'_>, index: &mut Index, rows: &mut [T]) -> Result<()> {
+    let mut repeated_bytes = 0;
     for row in rows {
         let Some(proxy) = row.proxy() else { continue };
         let asked = question(&proxy);
-        cx.state.with_config_entries(cx.watch, |entries| check_size(entries, &asked)).1?;
+        // The first proxy is always completed, however large its entries are.
+        if repeated_bytes > MAX_REPEATED_BYTES {
+            return Err(Exceeded::Repeated("the central configuration for each proxy").into());
+        }
+        let bytes = cx.state.with_config_entries(cx.watch, |entries| check_size(entries, &asked)).1?;
+        repeated_bytes += bytes.saturating_sub(FREE_BYTES_PER_PROXY);
         let (changed, (config, _)) = cx.state.with_config_entries(cx.watch, |entries| resolve(entries, &asked));
         *index = changed.max(*index);
         row.complete(merge(&config, &proxy));
