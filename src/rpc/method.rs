@@ -231,7 +231,7 @@ pub fn request_limit(method: &str) -> usize {
 }
 
 /// Memory that the values of any write may take once decoded, in bytes, in addition to the length of the request.
-const WRITE_BUDGET_BYTES: usize = 12 << 20;
+const WRITE_BUDGET_BYTES: usize = 8 << 20;
 
 /// Memory that the values of any read may take once decoded, in bytes.
 const READ_BUDGET_BYTES: usize = 32 << 10;
