@@ -18,13 +18,13 @@ use tribune_types::requests::shown_index;
 use tribune_types::txn::{
     CatalogVerb, TxnError, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse, TxnResult, check_op_count,
 };
-use tribune_types::validate;
 use tribune_types::{Error, HealthCheck, KvOp, Result};
+use tribune_types::{msgpack, validate};
 
 /// Maximum number of `get-tree` operations in a transaction that cover the same key.
 const MAX_OVERLAP: usize = 4;
 
-/// Maximum size of the results that repeat an earlier result of the same transaction, in bytes.
+/// Maximum memory of the results that repeat an earlier result of the same transaction, in bytes.
 const MAX_REPEATED_BYTES: usize = 4 << 20;
 
 static APPLY: Sample = Sample::new("txn.apply");
@@ -131,7 +131,10 @@ fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> 
     for result in response.results.iter().flatten() {
         let row = address(&result.kv).or(address(&result.node)).or(address(&result.service)).or(address(&result.check));
         if !seen.insert(row) {
-            repeated_bytes += wire::encode(result)?.len();
+            // The HTTP API turns each result into a tree of JSON values.
+            let encoded = wire::encode(result)?;
+            let values = msgpack::value_count(&encoded).map_err(|error| Error::new(error.to_string()))?;
+            repeated_bytes += encoded.len() + values * size_of::<serde_json::Value>();
         }
         if repeated_bytes > MAX_REPEATED_BYTES {
             let message = format!("Transaction reads the same data repeatedly (more than {MAX_REPEATED_BYTES} bytes)");

@@ -125,16 +125,21 @@ impl<'de> Decoder<'de> {
 
     /// Passes over one value.
     pub fn skip(&mut self) -> Result<()> {
-        let mut pending: u64 = 1;
+        self.count().map(drop)
+    }
+
+    /// Skips one value and returns how many values it consists of, including itself.
+    pub fn count(&mut self) -> Result<usize> {
+        let (mut pending, mut values) = (1_u64, 0);
         while pending > 0 {
-            pending -= 1;
+            (pending, values) = (pending - 1, values + 1);
             match self.token()? {
                 Token::Array(len) => pending += len as u64,
                 Token::Map(len) => pending += 2 * len as u64,
                 _ => {}
             }
         }
-        Ok(())
+        Ok(values)
     }
 
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {

@@ -123,3 +123,8 @@ pub fn value_len(bytes: &[u8]) -> Result<usize, Error> {
     decoder.skip()?;
     Ok(decoder.position())
 }
+
+/// Returns the number of values in the first value, including itself and the keys of maps.
+pub fn value_count(bytes: &[u8]) -> Result<usize, Error> {
+    de::Decoder::new(bytes, Bounds::ANY).count()
+}
