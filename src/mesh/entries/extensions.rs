@@ -392,7 +392,7 @@ fn lua(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
     if arguments.text("Script", errors).is_empty() {
         errors.push("missing Script value".into());
     }
-    arguments.one_of("ProxyType", &["connect-proxy", "api-gateway"], errors);
+    arguments.one_of("ProxyType", &["", CONNECT_PROXY, API_GATEWAY], errors);
     arguments.one_of("Listener", &SIDES[1..], errors);
 }
 
