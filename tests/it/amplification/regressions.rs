@@ -130,3 +130,66 @@ fn the_read_caches_do_not_hold_large_requests() {
         |tag: &str| victim.agent.get(&format!("/v1/health/service/web?cached&tag={tag}")).header("x-cache").is_some();
     assert!(cached("short") && !cached(&"x".repeat(5000)));
 }
+
+#[test]
+fn merged_reads_cannot_multiply_central_configuration() {
+    let victim = Victim::start();
+    let send = |method: &str, path: &str, body: Value| {
+        victim.agent.send_as(&victim.service_token, method, path, body.to_string())
+    };
+    let extension =
+        json!({ "Name": "builtin/lua", "Arguments": { "Listener": "inbound", "Script": "-".repeat(500_000) } });
+    let defaults = json!({ "Kind": "service-defaults", "Name": "web", "EnvoyExtensions": [extension] });
+    assert_eq!(send("PUT", "/v1/config", defaults).status, 200);
+    let register = |numbers: std::ops::Range<usize>| {
+        let op = |number| {
+            let proxy = json!({ "ID": format!("p{number}"), "Service": "web-sidecar-proxy", "Kind": "connect-proxy", "Port": 1,
+                "Proxy": { "DestinationServiceName": "web" } });
+            json!({ "Service": { "Verb": "set", "Node": "db", "Service": proxy } })
+        };
+        assert_eq!(send("PUT", "/v1/txn", numbers.map(op).collect()).status, 200);
+    };
+    let read =
+        || victim.assert_bounded("read", || send("GET", "/v1/health/connect/web?merge-central-config", Value::Null));
+    register(0..2);
+    assert!(read().body.len() > 1_000_000, "both proxies have the extension");
+    register(2..128);
+    assert!(read().text().contains("the central configuration for each proxy"));
+}
+
+#[test]
+fn wide_character_classes_are_counted_before_they_are_expanded() {
+    let victim = Victim::start();
+    let filter = |pattern: String| {
+        victim.call("Catalog.ListNodes", &json!({ "Datacenter": "dc1", "Filter": format!("Node matches `{pattern}`") }))
+    };
+    for class in [r"\p{Any}", r"[\x00-\x{10FFFF}]", r"[\Da]", "[[:^alpha:]a]"] {
+        filter(format!("(?i){}", class.repeat(4))).expect("a few classes are accepted");
+        let error = filter(format!("(?i){}", class.repeat(5))).expect_err("too many classes");
+        assert!(error.0.contains("expression too large"), "{class}: {error:?}");
+    }
+    filter(r"\p{Any}".repeat(64)).expect("classes that are not folded are cheap");
+    filter(r"\p{Any}".repeat(65)).expect_err("too many classes");
+}
+
+#[test]
+fn responses_cannot_multiply_a_stored_opaque_value() {
+    let victim = Victim::start();
+    let register = |value: Value| {
+        let proxy = json!({ "DestinationServiceName": "web", "Config": { "x": value } });
+        let service =
+            json!({ "ID": "p", "Service": "web-sidecar-proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy });
+        let args = json!({ "Token": victim.service_token, "Node": "db", "SkipNodeUpdate": true, "Service": service });
+        victim.assert_bounded("register", || victim.call("Catalog.Register", &args))
+    };
+    assert!(register(json!(vec![0; 170_000])).is_err_and(|error| error.0.contains("too many values")));
+    let nested = (0..100).fold(json!(vec![0; 100_000]), |inner, _| json!([inner]));
+    register(nested.clone()).expect("within the budget");
+
+    let pretty = victim.assert_bounded("pretty", || victim.agent.get("/v1/catalog/service/web-sidecar-proxy?pretty"));
+    assert!(pretty.body.len() < 8 << 20, "{} bytes", pretty.body.len());
+    assert!(pretty.json()[0]["ServiceProxy"]["Config"]["x"] == nested, "the response is still valid JSON");
+
+    let gets = json!(vec![json!({ "Service": { "Verb": "get", "Node": "db", "Service": { "ID": "p" } } }); 30]);
+    assert_eq!(victim.assert_bounded("txn", || victim.agent.put("/v1/txn", gets.to_string())).status, 413);
+}
