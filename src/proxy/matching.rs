@@ -1,5 +1,6 @@
 //! Which requests are meant: by path, headers, parameters and method.
 
+use crate::http::heads::is_same_variable;
 use hyper::header::{HOST, HeaderMap, HeaderName};
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
@@ -7,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use regex::Regex;
 use std::borrow::Cow;
 use tribune_filter::go_regex::compile_whole;
-use tribune_mesh::proxy_state::{FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
+use tribune_mesh::proxy_state::{Action, FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
 
 /// The ways in which applications interpret a path. Intentions must allow a request under each.
 pub const INTERPRETATIONS: [fn(&str) -> Cow<'_, str>; 3] = [loose, envoy_normalized, decoded];
@@ -18,6 +19,8 @@ pub struct Matcher {
     path: Text,
     /// The path condition under each of the [`INTERPRETATIONS`].
     interpreted_paths: Vec<Text>,
+    /// The percent-decoded path condition of a deny, for requests that encode nothing.
+    decoded_path: Option<Text>,
     headers: Vec<Field<HeaderName>>,
     query: Vec<Field<String>>,
     methods: Vec<Method>,
@@ -134,8 +137,33 @@ impl<N> Field<N> {
 }
 
 impl Field<HeaderName> {
-    /// Whether a head has what is wanted. Nobody knows which of several headers the application looks at.
+    /// Returns whether a request meets the condition. In a permission, a header that swaps `-` and `_`
+    /// in its name can trigger a deny or prevent an allow, but never the reverse.
     fn is_in(&self, head: &Parts) -> bool {
+        match (self.several, self.invert) {
+            (Several::Joined, _) => self.matches_exact_name(head),
+            // a deny
+            (Several::Any, false) | (Several::Every, true) => {
+                self.matches_exact_name(head) || self.has_adverse_alias(head)
+            }
+            // an allow
+            (Several::Any, true) | (Several::Every, false) => {
+                self.matches_exact_name(head) && !self.has_adverse_alias(head)
+            }
+        }
+    }
+
+    /// Returns whether a header in another spelling of the name has a value that counts against the caller.
+    fn has_adverse_alias(&self, head: &Parts) -> bool {
+        let aliases = head.headers.iter().filter(|(name, _)| **name != self.name && is_same_variable(name, &self.name));
+        aliases.map(|(_, line)| String::from_utf8_lossy(line.as_bytes())).any(|line| match self.several {
+            Several::Every => !self.value.matches(&line),
+            _ => self.value.matches(&line) || line.split(',').any(|part| self.value.matches(part.trim())),
+        })
+    }
+
+    /// Checks the headers with exactly this name. The application may read any one of them.
+    fn matches_exact_name(&self, head: &Parts) -> bool {
         let joined = header(head, &self.name);
         let Some(all) = joined.as_deref().filter(|_| self.several != Several::Joined) else {
             return self.matches(joined);
@@ -157,6 +185,12 @@ impl Matcher {
     /// Those of [`Matcher::new`].
     pub fn of(permission: &Permission) -> Result<Matcher, String> {
         let mut matcher = Matcher::new(&permission.matches)?;
+        let RequestMatch { path, ignore_case, .. } = &permission.matches;
+        let is_encoded = matches!(path, PathMatch::Exact(text) | PathMatch::Prefix(text) if text.contains('%'));
+        if is_encoded && permission.action == Action::Deny {
+            let decoded = Text::of_path(path, *ignore_case, |text| percent_decode_str(text).decode_utf8_lossy())?;
+            matcher.decoded_path = Some(decoded);
+        }
         for (field, wanted) in matcher.headers.iter_mut().zip(&permission.matches.headers) {
             field.several = if permission.holds_against(wanted) { Several::Any } else { Several::Every };
         }
@@ -184,6 +218,7 @@ impl Matcher {
         Ok(Matcher {
             interpreted_paths: INTERPRETATIONS.into_iter().map(interpreted).collect::<Result<_, _>>()?,
             path,
+            decoded_path: None,
             headers: wanted.headers.iter().map(header).collect::<Result<_, _>>()?,
             query: wanted.query.iter().map(|field| Field::new(field.name.clone(), field)).collect::<Result<_, _>>()?,
             methods: wanted.methods.iter().map(method).collect::<Result<_, _>>()?,
@@ -192,7 +227,8 @@ impl Matcher {
 
     /// Whether a request is meant.
     pub fn matches(&self, head: &Parts) -> bool {
-        self.path.matches(head.uri.path()) && self.matches_rest(head)
+        let fits = |path: &Text| path.matches(head.uri.path());
+        (fits(&self.path) || self.decoded_path.as_ref().is_some_and(fits)) && self.matches_rest(head)
     }
 
     /// Returns whether a request matches, given its `path` under one of the [`INTERPRETATIONS`].

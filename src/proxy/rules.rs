@@ -42,11 +42,16 @@ struct Allowance {
     action: Action,
     matcher: Matcher,
     needs: Option<JwtRequirement>,
+    /// The requests that an allow denies for lack of a token. It matches as broadly as a deny.
+    guarded: Option<Matcher>,
 }
 
 impl Allowance {
     fn new(permission: &Permission, needs: Option<&JwtRequirement>) -> Result<Allowance, String> {
-        Ok(Allowance { action: permission.action, matcher: Matcher::of(permission)?, needs: needs.cloned() })
+        let action = permission.action;
+        let as_deny = || Matcher::of(&Permission { action: Action::Deny, ..permission.clone() });
+        let guarded = (action == Action::Allow && needs.is_some()).then(as_deny).transpose()?;
+        Ok(Allowance { action, matcher: Matcher::of(permission)?, needs: needs.cloned(), guarded })
     }
 }
 
@@ -70,15 +75,17 @@ type Interpreted<'a> = Option<(usize, &'a str)>;
 /// The first allowance that a request fits decides. One that needs a token refuses those without a good one: else a rule that
 /// refuses some tokens could be evaded by showing none.
 fn first_that_fits(allowances: &[Allowance], head: &Parts, path: Interpreted<'_>, shown: &Shown) -> Said {
-    for Allowance { action, matcher, needs } in allowances {
-        let fits =
-            path.map_or_else(|| matcher.matches(head), |(index, path)| matcher.matches_interpreted(index, path, head));
-        if !fits {
+    let fits = |matcher: &Matcher| {
+        path.map_or_else(|| matcher.matches(head), |(index, path)| matcher.matches_interpreted(index, path, head))
+    };
+    for Allowance { action, matcher, needs, guarded } in allowances {
+        let is_match = fits(matcher);
+        if !is_match && !guarded.as_ref().is_some_and(fits) {
             continue;
         }
         match needs.as_ref().map_or(Meets::Yes, |needs| shown.meets(needs)) {
-            Meets::Yes => return (Some(*action), false),
-            Meets::Otherwise => {}
+            Meets::Yes if is_match => return (Some(*action), false),
+            Meets::Yes | Meets::Otherwise => {}
             Meets::No => return (Some(Action::Deny), true),
         }
     }

@@ -73,12 +73,16 @@ pub fn strip(headers: &mut HeaderMap) {
 
 /// Takes a header away that callers must not write themselves. Many applications know no difference between `-` and `_`.
 pub fn take_away(headers: &mut HeaderMap, name: &HeaderName) {
+    let same: Vec<HeaderName> = headers.keys().filter(|other| is_same_variable(other, name)).cloned().collect();
+    same.iter().for_each(|name| drop(headers.remove(name)));
+}
+
+/// Returns whether CGI and WSGI map two header names to one variable: they differ at most in `-` and `_`.
+pub fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
     fn plain(name: &HeaderName) -> impl Iterator<Item = u8> {
         name.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte })
     }
-    let is_it = |other: &&HeaderName| plain(other).eq(plain(name));
-    let same: Vec<HeaderName> = headers.keys().filter(is_it).cloned().collect();
-    same.iter().for_each(|name| drop(headers.remove(name)));
+    plain(one).eq(plain(other))
 }
 
 /// A path with its beginning replaced.
