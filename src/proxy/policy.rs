@@ -202,7 +202,11 @@ fn by_host(routes: &[Route]) -> Names<Vec<usize>> {
 /// How requests are read: it is said in one place for all services.
 fn reading(config: &model::Listener, told: &model::ProxyState) -> Reading {
     let mesh = told.mesh.as_deref();
-    if matches!(config.accept, Accept::Mesh(_)) { Reading::inwards(mesh) } else { Reading::outwards(mesh) }
+    match config.accept {
+        Accept::Mesh(_) => Reading::inwards(mesh),
+        _ if config.name.starts_with("exposed:") => Reading::exposed(mesh),
+        _ => Reading::outwards(mesh),
+    }
 }
 
 /// The TLS between the proxies of the mesh.

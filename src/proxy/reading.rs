@@ -56,6 +56,11 @@ impl Reading {
         Reading { hides_callers, from_mesh: true, ..Reading::new(mesh.and_then(MeshDefaults::normalization)) }
     }
 
+    /// Returns the normalization for exposed paths, whose requests go straight to the application.
+    pub fn exposed(mesh: Option<&MeshDefaults>) -> Reading {
+        Reading::new(mesh.and_then(MeshDefaults::normalization))
+    }
+
     /// How requests of applications and of strangers are read, which go on to where the entry holds. A path that is to stay as it was written
     /// stays so from here on.
     pub fn outwards(mesh: Option<&MeshDefaults>) -> Reading {
