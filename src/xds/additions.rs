@@ -158,6 +158,7 @@ pub fn own_listener(state: &ProxyState, listener: &Listener, protocols: &[&str])
             let control = named(RBAC, "filters.http.rbac.v3.RBAC", json!({ "rules": rules::of_requests(rules) }));
             for manager in managers(chain) {
                 mesh::read_requests(state, manager, rules::look_at_requests(rules));
+                mesh::remove_forged_headers(&listener.accept, manager);
                 let protect = |filters: &mut Value| {
                     insert(filters, control.clone(), None);
                     if let Some(tokens) = tokens::filter(rules) {

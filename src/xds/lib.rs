@@ -29,6 +29,7 @@ mod routes;
 mod rules;
 mod schema;
 mod secrets;
+mod spellings;
 #[cfg(test)]
 mod tests;
 mod tokens;

@@ -56,7 +56,10 @@ impl Filters<'_> {
         if let Accept::Mesh(rules) = &listener.accept {
             mesh::read_requests(self.state, &mut settings, rules::look_at_requests(rules));
             mesh::introduce(self.state, &mut settings);
+        } else if listener.name.starts_with("exposed:") {
+            mesh::read_requests(self.state, &mut settings, false);
         }
+        mesh::remove_forged_headers(&listener.accept, &mut settings);
         let kind = "filters.network.http_connection_manager.v3.HttpConnectionManager";
         named("envoy.filters.network.http_connection_manager", kind, settings)
     }

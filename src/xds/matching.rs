@@ -1,5 +1,6 @@
 //! Which requests something is about, in the forms that routes and rules have for it.
 
+use crate::spellings;
 use serde_json::{Value, json};
 use tribune_mesh::proxy_state::{Action, FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
 
@@ -55,15 +56,38 @@ fn in_any_part(value: &ValueMatch) -> ValueMatch {
     ValueMatch::Regex(format!(r"(?:\C*,)?[ \t]*{part}[ \t]*(?:,\C*)?"))
 }
 
-/// All demands of a permission on headers.
+/// Returns an RBAC rule for a header in an alias of the name in `header` whose value counts against
+/// the caller, or `None` if there can be no such header.
+fn adverse_alias(permission: &Permission, header: &FieldMatch) -> Option<Value> {
+    let rule = |name: &str, value| json!({ "header": field(&FieldMatch { name: name.to_owned(), value, invert: false, ..*header }) });
+    let adverse = |name: &String| match &header.value {
+        value if permission.holds_against(header) => Some(rule(name, in_any_part(value))),
+        ValueMatch::Present => None,
+        value => {
+            let differs = json!({ "not_rule": rule(name, value.clone()) });
+            Some(json!({ "and_rules": { "rules": [rule(name, ValueMatch::Present), differs] } }))
+        }
+    };
+    let rules: Vec<Value> = spellings::header_aliases(&header.name).iter().filter_map(adverse).collect();
+    (!rules.is_empty()).then(|| json!({ "or_rules": { "rules": rules } }))
+}
+
+/// Returns the RBAC rules for the headers and methods of a permission. A header that swaps `-` and
+/// `_` in its name can trigger a deny or prevent an allow, but never the reverse.
 pub fn permitted(permission: &Permission) -> Vec<Value> {
-    let demand = |header: &FieldMatch| match permission.holds_against(header) {
-        true => field(&FieldMatch { value: in_any_part(&header.value), ..header.clone() }),
-        false => field(header),
+    let is_deny = permission.action == Action::Deny;
+    let rule = |header: &FieldMatch| {
+        let value = if permission.holds_against(header) { in_any_part(&header.value) } else { header.value.clone() };
+        let named = json!({ "header": field(&FieldMatch { value, ..header.clone() }) });
+        match adverse_alias(permission, header) {
+            None => named,
+            Some(alias) if is_deny => json!({ "or_rules": { "rules": [named, alias] } }),
+            Some(alias) => json!({ "and_rules": { "rules": [named, { "not_rule": alias }] } }),
+        }
     };
     // Envoy accepts `delete` over HTTP/2, and some frameworks treat it as `DELETE`.
-    let methods = methods(&permission.matches.methods, permission.action == Action::Deny);
-    permission.matches.headers.iter().map(demand).chain(methods).collect()
+    let methods = methods(&permission.matches.methods, is_deny).map(|header| json!({ "header": header }));
+    permission.matches.headers.iter().map(rule).chain(methods).collect()
 }
 
 /// Methods, as a demand on the header that HTTP/2 has for them.
@@ -78,13 +102,19 @@ pub fn headers(matches: &RequestMatch) -> Vec<Value> {
     matches.headers.iter().map(field).chain(methods(&matches.methods, false)).collect()
 }
 
-/// The demand on a path, as rules have it; none when any will do.
-pub fn path(matches: &RequestMatch) -> Option<Value> {
-    let demand = match &matches.path {
+/// Returns the RBAC rule for the path of a permission, or `None` if any path matches. A deny also
+/// matches other percent-encodings of an exact path or a prefix.
+pub fn path(permission: &Permission) -> Option<Value> {
+    let matches = &permission.matches;
+    let (written, encodings) = match &matches.path {
         PathMatch::Any => return None,
-        PathMatch::Exact(path) => ValueMatch::Exact(path.clone()),
-        PathMatch::Prefix(path) => ValueMatch::Prefix(path.clone()),
-        PathMatch::Regex(pattern) => ValueMatch::Regex(pattern.clone()),
+        PathMatch::Exact(path) => (ValueMatch::Exact(path.clone()), spellings::path_pattern(path, false)),
+        PathMatch::Prefix(path) => (ValueMatch::Prefix(path.clone()), spellings::path_pattern(path, true)),
+        PathMatch::Regex(pattern) => (ValueMatch::Regex(pattern.clone()), None),
     };
-    text(&demand, matches.ignore_case)
+    let rule = |value| json!({ "url_path": { "path": text(&value, matches.ignore_case) } });
+    Some(match encodings.filter(|_| permission.action == Action::Deny) {
+        Some(pattern) => json!({ "or_rules": { "rules": [rule(written), rule(ValueMatch::Regex(pattern))] } }),
+        None => rule(written),
+    })
 }

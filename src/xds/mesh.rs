@@ -1,10 +1,12 @@
 //! What the `mesh` entry says for all proxies (`spec/mesh.md` 2.9), in Envoy's words.
 
+use crate::listeners::named;
 use crate::secrets::parameters;
+use crate::{spellings, tokens};
 use serde_json::{Value, json};
 use tribune_mesh::entries::parts::TlsBounds;
 use tribune_mesh::entries::whole::{MeshTls, Normalization};
-use tribune_mesh::proxy_state::ProxyState;
+use tribune_mesh::proxy_state::{Accept, ProxyState};
 
 /// The bounds of TLS between proxies in one direction.
 pub fn bounds(state: &ProxyState, of: fn(&MeshTls) -> Option<&TlsBounds>) -> Option<&TlsBounds> {
@@ -52,5 +54,33 @@ pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
     let current = &manager["common_http_protocol_options"]["headers_with_underscores_action"];
     if !underscores.is_empty() && current != "REJECT_REQUEST" && (underscores != "ALLOW" || current.is_null()) {
         manager["common_http_protocol_options"]["headers_with_underscores_action"] = underscores.as_str().into();
+    }
+}
+
+/// Removes the aliases of the headers that only the proxy may set, before any filter sees the request.
+/// Envoy itself handles only the exact names. Call it after [`read_requests`].
+pub fn remove_forged_headers(accept: &Accept, manager: &mut Value) {
+    let mut names = vec!["x-forwarded-client-cert"];
+    if let Accept::Mesh(rules) = accept {
+        let forwarded = tokens::providers(rules).into_values().filter_map(|provider| provider.forwarding.as_ref());
+        names.extend(forwarded.map(|forwarding| forwarding.header_name.as_str()));
+    }
+    if !names.iter().all(|name| spellings::lists_all_aliases(name)) {
+        // Fail closed: every alias that is not listed contains an underscore.
+        let action = &mut manager["common_http_protocol_options"]["headers_with_underscores_action"];
+        if *action != "REJECT_REQUEST" {
+            *action = "DROP_HEADER".into();
+        }
+    }
+    let aliases = names.into_iter().flat_map(spellings::header_aliases);
+    let mutations: Vec<Value> = aliases.map(|alias| json!({ "remove": alias })).collect();
+    let extension = named(
+        "envoy.http.early_header_mutation.header_mutation",
+        "http.early_header_mutation.header_mutation.v3.HeaderMutation",
+        json!({ "mutations": mutations }),
+    );
+    match &mut manager["early_header_mutation_extensions"] {
+        Value::Array(extensions) => extensions.insert(0, extension),
+        absent => *absent = json!([extension]),
     }
 }

@@ -140,9 +140,7 @@ fn not(rule: Value) -> Value {
 
 /// The requests that a permission is about.
 fn requests(permission: &Permission) -> Value {
-    let path = matching::path(&permission.matches).map(|path| json!({ "url_path": { "path": path } }));
-    let headers = matching::permitted(permission).into_iter().map(|header| json!({ "header": header }));
-    all(path.into_iter().chain(headers).collect())
+    all(matching::path(permission).into_iter().chain(matching::permitted(permission)).collect())
 }
 
 /// The requests that a verdict allows: those that a permission allows and none before it refuses, and the rest if that is allowed.
@@ -171,7 +169,10 @@ fn permissions(verdict: &Verdict, default: Action) -> Vec<Value> {
             (Action::Deny, Some(say), Some(shown)) => {
                 Some(all(vec![about, json!({ "or_rules": { "rules": [say, not(shown)] } })]))
             }
-            (Action::Allow, Some(_), Some(shown)) => Some(all(vec![about, not(shown)])),
+            (Action::Allow, Some(_), Some(shown)) => {
+                // Requiring a token denies requests, so it matches as broadly as a deny.
+                Some(all(vec![requests(&Permission { action: Action::Deny, ..permission.clone() }), not(shown)]))
+            }
             _ => None,
         };
         refused.extend(refuses.map(not));

@@ -4,9 +4,12 @@
 //! The tests that need Envoy run when `ENVOY_BIN` or `PATH` has it.
 
 use crate::mesh_traffic::Start;
+use crate::support::jwt::Signer;
 use crate::support::mesh::*;
 use crate::support::tls::{Files, Tls, careless_client};
 use crate::support::*;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -102,6 +105,27 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 fn common_cases(version: &'static str) -> Vec<Case> {
     let get = |target: &str, headers: Headers| Case::new(version, "GET", target, headers);
     let mut cases = Vec::new();
+    for target in ["/v1/db:purged", "/v1/db%3Alist", "/%40other", "/caf%C3%A8", "/a+b"] {
+        cases.push(get(target, &[]).expecting(Expect::Delivered));
+    }
+    let encoded = "/v1/db:purge /v1/db%3Apurge /v1/db%3apurge?x /v1/%64b%3Apurge /@root /%40root /%40root/x \
+        /caf%C3%A9 /caf%c3%a9 /caf%C3%a9/x /caf\u{e9} /a,b/~c_d-e.f /a%2Cb%2F%7ec%5Fd%2de%2Ef";
+    cases.extend(encoded.split(' ').map(|target| get(target, &[]).expecting(Expect::Blocked)));
+    let aliases: [(&str, Headers, Expect); 12] = [
+        ("/public", &[("x_role", "admin")], Expect::Blocked),
+        ("/public", &[("x-role", "user"), ("x_role", "user, admin")], Expect::Blocked),
+        ("/public", &[("x_role", "user")], Expect::Delivered),
+        ("/orders", &[("x_dry_run", "1")], Expect::Blocked),
+        ("/orders", &[("x-dry-run", "1"), ("x_dry-run", "0")], Expect::Blocked),
+        ("/orders", &[("x-dry-run", "1"), ("x_dry-run", "1")], Expect::Delivered),
+        ("/tenant", &[("x-tenant", "a")], Expect::Delivered),
+        ("/tenant", &[("x-tenant", "a"), ("x_tenant", "b")], Expect::Blocked),
+        ("/public", &[("x_a_b_c_d_e", "1")], Expect::Blocked),
+        ("/public", &[("x_forwarded_client_cert", "forged")], Expect::Delivered),
+        ("/public", &[("x-forwarded_client-cert", "forged")], Expect::Delivered),
+        ("/public", &[("x_forwarded-client_cert", "forged")], Expect::Delivered),
+    ];
+    cases.extend(aliases.map(|(target, headers, expect)| get(target, headers).expecting(expect)));
     for target in ["/public", "/public/a?next=/admin", "/admin/../public", "/public/a%2Fb%20c", "/public//a;b=c"] {
         cases.push(get(target, &[]).expecting(Expect::Delivered));
     }
@@ -196,12 +220,18 @@ fn common_cases(version: &'static str) -> Vec<Case> {
     cases
 }
 
+/// Returns a path that is longer than the part that Envoy's patterns cover.
+fn long_path(colon: &str) -> String {
+    format!("/long{}", colon.repeat(2000))
+}
+
 fn http1_cases() -> Vec<Case> {
     let request = |method, target: &str, headers: Headers| Case::new("1.1", method, target, headers);
     let mut cases = vec![
         request("GET", "http://db/public", &[]).expecting(Expect::Delivered),
         request("GET", "/orders", &[("x-dry-run", "1"), ("connection", "x-dry-run")]).expecting(Expect::Blocked),
         request("CONNECT", "db:80", &[]).expecting(Expect::Blocked),
+        request("GET", &long_path("%3a"), &[]).expecting(Expect::Blocked),
         Case::new("1.0", "GET", "/public", &[]).expecting(Expect::Blocked),
         Case::bare("1.1", "GET", "/public", &[]).expecting(Expect::Blocked),
         Case::bare("1.1", "GET", "http://db/public", &[]),
@@ -328,6 +358,7 @@ impl Received {
             || self.values("host") == ["internal"]
             || self.values("upgrade").iter().any(|protocol| !protocol.eq_ignore_ascii_case("websocket"))
             || self.values("x-case").is_empty()
+            || self.headers.iter().any(|(_, value)| value.contains("forged"))
     }
 }
 
@@ -352,6 +383,19 @@ fn record(mut stream: &TcpStream, log: &Mutex<Vec<Received>>) -> io::Result<()> 
     }
 }
 
+/// Serves `listener` in the background and returns the log of its requests.
+fn record_all(listener: TcpListener) -> Arc<Mutex<Vec<Received>>> {
+    let log = Arc::new(Mutex::new(Vec::new()));
+    let shared = log.clone();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let log = shared.clone();
+            std::thread::spawn(move || record(&stream, &log));
+        }
+    });
+    log
+}
+
 /// An agent with the intentions of `db`, and the certificate of the caller `web`.
 struct Mesh {
     agent: TestAgent,
@@ -368,6 +412,16 @@ impl Mesh {
             ("deny", json!({ "PathPrefix": "/admin" })),
             ("deny", json!({ "PathPrefix": "/private/" })),
             ("deny", json!({ "PathExact": "/" })),
+            ("deny", json!({ "PathExact": "/v1/db:purge" })),
+            ("deny", json!({ "PathPrefix": "/@root" })),
+            ("deny", json!({ "PathPrefix": "/caf%C3%A9" })),
+            ("deny", json!({ "PathExact": "/a%2cb/~c_d-e.f" })),
+            ("deny", json!({ "PathExact": long_path(":") })),
+            (
+                "deny",
+                json!({ "PathExact": "/tenant", "Header": [{ "Name": "x-tenant", "Exact": "a", "Invert": true }] }),
+            ),
+            ("deny", json!({ "Header": header("x-a-b-c-d-e", "1") })),
             ("deny", json!({ "Methods": ["DELETE"] })),
             ("deny", json!({ "Header": header("x-role", "admin") })),
             ("deny", json!({ "Header": header(":authority", "internal") })),
@@ -393,19 +447,12 @@ impl Mesh {
     }
 
     /// Starts an instance of `db` behind a proxy that listens on `port` of the agent's own address.
-    fn sidecar(&self, start: Start, port: u16, config: Value) -> Sidecar {
+    fn sidecar(&self, start: Start, port: u16, proxy: Value) -> Sidecar {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let app_port = listener.local_addr().expect("an address").port();
-        let log = Arc::new(Mutex::new(Vec::new()));
-        let shared = log.clone();
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let log = shared.clone();
-                std::thread::spawn(move || record(&stream, &log));
-            }
-        });
+        let log = record_all(listener);
         let id = format!("db-{port}");
-        let connect = json!({ "SidecarService": { "Port": port, "Proxy": { "Config": config } } });
+        let connect = json!({ "SidecarService": { "Port": port, "Proxy": proxy } });
         service(&self.agent, "db", app_port)
             .with("ID", id.as_str().into())
             .with("Connect", connect)
@@ -538,8 +585,71 @@ fn custom_envoy_listener_normalizes_paths_and_checks_upgrades() {
         "address": { "socketAddress": { "address": mesh.agent.address, "portValue": 21100 } },
         "filterChains": [{ "filters": [{ "name": "envoy.filters.network.http_connection_manager", "typedConfig": manager }] }],
     });
-    let config = json!({ "envoy_public_listener_json": listener.to_string() });
-    let delivered = mesh.sidecar(connect_envoy, 21100, config).run(&cases());
+    let proxy = json!({ "Config": { "envoy_public_listener_json": listener.to_string() } });
+    let delivered = mesh.sidecar(connect_envoy, 21100, proxy).run(&cases());
     // The generated listener would add this header, so its absence proves that the custom one is in use.
     assert!(delivered.values().all(|request| request.values("x-forwarded-client-cert").is_empty()));
+}
+
+/// Returns the built-in proxy and, if it is installed, Envoy.
+fn proxies() -> impl Iterator<Item = Start> {
+    [connect_proxy as Start].into_iter().chain(has_envoy().then_some(connect_envoy as Start))
+}
+
+#[test]
+fn exposed_paths_remove_forged_headers_and_follow_the_mesh_entry() {
+    for start in proxies() {
+        let mesh = Mesh::start();
+        let app = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let app_port = app.local_addr().expect("an address").port();
+        let log = record_all(app);
+        let paths = json!([{ "Path": "/metrics", "LocalPathPort": app_port, "ListenerPort": 21600 }]);
+        let _sidecar = mesh.sidecar(start, 21100, json!({ "Expose": { "Paths": paths } }));
+        let address = format!("{}:21600", mesh.agent.address);
+        let send = |target| {
+            let headers = [("X_Forwarded_Client_Cert", "forged"), ("x_other", "1")];
+            request(&address, "GET", target, &headers, b"").ok().filter(|response| response.status == 200)?;
+            log.lock().pop()
+        };
+        let received = wait_for("the exposed path", || send("/metrics"));
+        assert!(received.values("x_forwarded_client_cert").is_empty(), "{received:?}");
+        assert_eq!(received.values("x_other"), ["1"]);
+
+        let normalization = json!({ "HeadersWithUnderscoresAction": "DROP_HEADER", "MergeSlashes": true });
+        let entry = json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": normalization } } });
+        mesh.agent.put_ok("/v1/config", entry.to_string());
+        let received = wait_for("merged slashes", || send("//metrics"));
+        assert!(received.values("x_other").is_empty(), "{received:?}");
+    }
+}
+
+#[test]
+fn other_spellings_neither_forge_a_jwt_payload_nor_avoid_a_required_token() {
+    let keys = STANDARD.encode(json!({ "keys": [Signer::new().jwk()] }).to_string());
+    // The second name has too many spellings to list.
+    let names = [["x-jwt-claims", "x_jwt_claims", "x-jwt_claims"], ["x-j-w-t-a-b", "x_j_w_t_a_b", "x-j_w-t-a_b"]];
+    for (start, spellings) in proxies().flat_map(|start| names.map(|spellings| (start, spellings))) {
+        let mesh = Mesh::start();
+        let write = |entry: Value| mesh.agent.put_ok("/v1/config", entry.to_string());
+        write(json!({
+            "Kind": "jwt-provider", "Name": "okta", "Issuer": "me", "JSONWebKeySet": { "Local": { "JWKS": keys } },
+            "Forwarding": { "HeaderName": spellings[0] },
+        }));
+        let jwt = json!({ "Providers": [{ "Name": "okta" }] });
+        let permissions = json!([
+            { "Action": "deny", "HTTP": { "PathPrefix": "/admin" } },
+            { "Action": "allow", "HTTP": { "PathPrefix": "/@root" }, "JWT": jwt },
+            { "Action": "allow", "HTTP": { "Header": [{ "Name": "x-role", "Exact": "forged" }] }, "JWT": jwt },
+            { "Action": "allow", "HTTP": { "PathPrefix": "/" } },
+        ]);
+        let sources = json!([{ "Name": "web", "Permissions": permissions }]);
+        write(json!({ "Kind": "service-intentions", "Name": "db", "Sources": sources }));
+        let get = |target, headers: Headers, expect| Case::new("1.1", "GET", target, headers).expecting(expect);
+        let mut cases = spellings.map(|name| get("/public", &[(name, "forged")], Expect::Delivered)).to_vec();
+        cases.push(get("/%40root", &[], Expect::Blocked));
+        // Envoy may drop the header instead of denying the request.
+        cases.push(get("/public", &[("x_role", "forged")], Expect::Any));
+        cases.push(get("/public", &[("x-role", "forged"), ("x-role", "user")], Expect::Blocked));
+        mesh.sidecar(start, 21100, json!({})).run(&cases);
+    }
 }

@@ -42,6 +42,7 @@ import (
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/sni_cluster/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/wasm/v3"
+	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/raw_buffer/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
@@ -85,6 +86,7 @@ var roots = []protoreflect.FullName{
 	"envoy.extensions.filters.network.sni_cluster.v3.SniCluster",
 	"envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
 	"envoy.extensions.filters.network.wasm.v3.Wasm",
+	"envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation",
 	"envoy.extensions.transport_sockets.raw_buffer.v3.RawBuffer",
 	"envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext",
 	"envoy.extensions.transport_sockets.tls.v3.SPIFFECertValidatorConfig",
