@@ -3,7 +3,7 @@
 
 use super::local::{unknown_check, unknown_service};
 use super::registration::with_ids;
-use super::{Agent, Client, Delegate, ServiceRegistration, sidecar};
+use super::{Agent, Client, Delegate, ServiceRegistration, registration_limits, sidecar};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
@@ -112,6 +112,8 @@ impl Agent {
         let mut parent = registration.clone();
         // whatever port it gets
         let sidecar = sidecar::take(&mut parent, 1..=1, &BTreeSet::new(), Some(1))?;
+        // `with_ids` copies the ID and the name of a service into each of its checks.
+        registration_limits::validate(&parent, sidecar.as_ref(), |_| 0)?;
         for ServiceRegistration { service, checks, .. } in [parent].into_iter().chain(sidecar) {
             let write = |name: &str| who.check(Resource::Service, Access::Write, name);
             write(&service.service)?;

@@ -69,7 +69,7 @@ impl AliasSource for LocalAlias {
     fn local(&self, service_id: &str) -> AliasView {
         AliasView {
             index: 0,
-            service_exists: service_id.is_empty() || self.local.service(service_id).is_some(),
+            service_ids: self.local.service(service_id).map(|service| service.id.clone()).into_iter().collect(),
             checks: aliased(&self.local.health_of(service_id)),
         }
     }
@@ -81,7 +81,6 @@ impl AliasSource for LocalAlias {
     fn remote<'a>(
         &'a self,
         node: &'a str,
-        service_id: &'a str,
         token: &'a str,
         min_index: Index,
     ) -> BoxFuture<'a, Result<AliasView, Error>> {
@@ -102,10 +101,9 @@ impl AliasSource for LocalAlias {
             };
             let checks = agent.call::<HealthNodeChecks>(request(min_index)).await?;
             let services = agent.call::<CatalogNodeServiceList>(request(0)).await?.node_services.services;
-            let exists = services.iter().flatten().any(|service| service.id == service_id);
             Ok(AliasView {
                 index: checks.meta.index,
-                service_exists: service_id.is_empty() || exists,
+                service_ids: services.iter().flatten().map(|service| service.id.clone()).collect(),
                 checks: aliased(&checks.health_checks),
             })
         })

@@ -35,6 +35,7 @@ mod proxies;
 mod reaper;
 pub mod refusals;
 mod registration;
+mod registration_limits;
 mod reload;
 mod remote_exec;
 mod results;
@@ -64,7 +65,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tribune_acl::{AclSettings, Tokens};
-use tribune_checks::{CheckEnv, CheckHandle, CheckSink, CheckTls, Starts};
+use tribune_checks::{CheckEnv, CheckHandle, CheckSink, CheckTls, NodeWatches, Starts};
 use tribune_config::settings::AclTokens;
 use tribune_config::{Load, RuntimeConfig};
 use tribune_gossip::Pool;
@@ -148,6 +149,8 @@ struct Inner {
     results: Mutex<results::Results>,
     /// Spreads the first runs of checks.
     starts: Arc<Starts>,
+    /// Queries of other nodes, which alias checks share.
+    node_watches: Arc<NodeWatches>,
     sink: Arc<dyn CheckSink>,
     check_tls: Arc<CheckTls>,
     persistence: persist::Persistence,
@@ -223,6 +226,7 @@ impl Agent {
                 running: Mutex::default(),
                 results: Mutex::default(),
                 starts: Arc::default(),
+                node_watches: Arc::default(),
                 persistence: persist::Persistence::new(data_dir),
                 catalog: OnceLock::new(),
                 registration: tokio::sync::Mutex::new(()),
@@ -285,6 +289,7 @@ impl Agent {
                 .unwrap_or(tribune_checks::DEFAULT_OUTPUT_MAX_SIZE),
             tls: self.inner.check_tls.clone(),
             starts: self.inner.starts.clone(),
+            node_watches: self.inner.node_watches.clone(),
             ..CheckEnv::new(Arc::new(alias))
         }
     }

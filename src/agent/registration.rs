@@ -3,7 +3,7 @@
 
 use super::local::{unknown_check, unknown_service};
 use super::persist::{PersistedCheck, PersistedCheckState, PersistedService, source_text};
-use super::{Agent, Run, Running, ServiceRegistration, Source, sidecar};
+use super::{Agent, Run, Running, ServiceRegistration, Source, registration_limits, sidecar};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -68,6 +68,7 @@ impl Agent {
         }
         // a registration from the data directory is loaded anyway; its proxy reports the path
         if persist == Persist::Yes {
+            registration_limits::validate(&registration, sidecar.as_ref(), |service| self.outdated_checks(service))?;
             self.check_socket_paths(&registration.service)?;
             sidecar.iter().try_for_each(|sidecar| self.check_socket_paths(&sidecar.service))?;
         }
@@ -88,6 +89,13 @@ impl Agent {
             self.reroute_checks(&proxy.proxy.destination_service_id);
         }
         Ok(())
+    }
+
+    /// Counts the registered checks that would get a new copy of this service's name and tags.
+    fn outdated_checks(&self, service: &NodeService) -> usize {
+        let tags = service.tags.as_deref().unwrap_or_default();
+        let checks = self.local().checks_of(&service.id);
+        checks.iter().filter(|check| check.service_name != service.service || check.service_tags != tags).count()
     }
 
     fn add_one_service(&self, registration: ServiceRegistration, persist: Persist) -> Result<()> {
@@ -189,6 +197,7 @@ impl Agent {
         bounds::check_row(&check)?;
         let id = check.check_id.clone();
         if matches!(persist, Persist::Yes) {
+            registration_limits::validate_token(token)?;
             refuse_twin("Check", &id, &self.local().checks())?;
         }
         let definition = definition.map(|definition| with_minimums(&check, definition, &self.config()));

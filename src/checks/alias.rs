@@ -1,6 +1,7 @@
 //! Alias checks: the worst of other checks (`spec/services-and-checks.md` 4.2, alias).
 
-use super::{AliasSource, AliasView, CheckSink};
+use super::output::cut_note;
+use super::{AliasSource, AliasView, CheckSink, NodeWatches};
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_types::CheckStatus;
@@ -8,11 +9,8 @@ use tribune_types::CheckStatus;
 /// Local state is looked at this often even when it does not announce a change.
 const REFRESH: Duration = Duration::from_secs(60);
 
-/// Failures in a row before a remote alias slows down.
-const FREE_FAILURES: u32 = 3;
-
-/// Longest wait between queries.
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Maximum length of an aliased check's name in the output of an alias, in bytes.
+const MAX_NAME_BYTES: usize = 256;
 
 /// A check that follows others.
 pub struct Alias {
@@ -24,27 +22,29 @@ pub struct Alias {
     pub service_id: String,
     /// Token of queries.
     pub token: String,
+    /// Maximum number of bytes copied from the output of an aliased check.
+    pub output_max_size: usize,
     /// Where to look.
     pub source: Arc<dyn AliasSource>,
-    /// Where results go.
-    pub sink: Arc<dyn CheckSink>,
+    /// Shared queries of other nodes.
+    pub watches: Arc<NodeWatches>,
 }
 
 impl Alias {
     /// Follows for ever.
-    pub async fn run(self) {
+    pub async fn run(self, sink: Arc<dyn CheckSink>) {
         if self.node.is_empty() || self.source.is_local_node(&self.node) {
-            self.follow_local().await
+            self.follow_local(&*sink).await
         } else {
-            self.follow_remote().await
+            self.follow_remote(&*sink).await
         }
     }
 
-    async fn follow_local(&self) {
+    async fn follow_local(&self, sink: &dyn CheckSink) {
         let mut changes = self.source.local_changes();
         loop {
             changes.mark_unchanged();
-            self.tell(&self.source.local(&self.service_id));
+            self.report(&self.source.local(&self.service_id), sink);
             match tokio::time::timeout(REFRESH, changes.changed()).await {
                 Ok(Ok(())) | Err(_) => {}
                 // The agent is going.
@@ -53,41 +53,34 @@ impl Alias {
         }
     }
 
-    async fn follow_remote(&self) {
-        let (mut index, mut failures) = (0, 0_u32);
-        loop {
-            match self.source.remote(&self.node, &self.service_id, &self.token, index).await {
-                Ok(view) => {
-                    failures = 0;
-                    // An index that goes back means that the servers were restored; one of 0 would not block.
-                    index = if view.index < index { 0 } else { view.index.max(1) };
-                    self.tell(&view);
-                }
+    async fn follow_remote(&self, sink: &dyn CheckSink) {
+        let mut subscription = self.watches.subscribe(&self.source, &self.node, &self.token);
+        while let Some(result) = subscription.next().await {
+            match &*result {
+                Ok(view) => self.report(view, sink),
                 Err(error) => {
-                    failures += 1;
-                    index = 0;
                     let output = format!("Failure checking aliased node or service: {error}");
-                    self.sink.update(&self.check_id, CheckStatus::Critical, output);
-                    tokio::time::sleep(backoff(failures)).await;
+                    sink.update(&self.check_id, CheckStatus::Critical, output);
                 }
             }
         }
     }
 
-    fn tell(&self, view: &AliasView) {
-        let (status, output) = judge(view, &self.check_id, &self.service_id, &self.node);
-        self.sink.update(&self.check_id, status, output);
+    fn report(&self, view: &AliasView, sink: &dyn CheckSink) {
+        let (status, output) = judge(view, &self.check_id, &self.service_id, &self.node, self.output_max_size);
+        sink.update(&self.check_id, status, output);
     }
 }
 
-fn backoff(failures: u32) -> Duration {
-    let seconds = if failures > FREE_FAILURES { 1_u64.checked_shl(failures).unwrap_or(u64::MAX) } else { 1 };
-    Duration::from_secs(seconds).min(MAX_BACKOFF)
-}
-
 /// The first critical check decides, else a warning one.
-fn judge(view: &AliasView, own_id: &str, service_id: &str, node: &str) -> (CheckStatus, String) {
-    if !service_id.is_empty() && !view.service_exists {
+fn judge(
+    view: &AliasView,
+    own_id: &str,
+    service_id: &str,
+    node: &str,
+    output_max_size: usize,
+) -> (CheckStatus, String) {
+    if !service_id.is_empty() && !view.service_ids.contains(service_id) {
         return (CheckStatus::Critical, format!("Service {service_id} could not be found on node {node}"));
     }
     let mut relevant = view
@@ -106,7 +99,11 @@ fn judge(view: &AliasView, own_id: &str, service_id: &str, node: &str) -> (Check
         .filter(|(status, _)| *status != CheckStatus::Passing)
         .reduce(|worst, next| if next.0 > worst.0 { next } else { worst });
     match failing {
-        Some((status, check)) => (status, format!("Aliased check {:?} failing: {}", check.name, check.output)),
+        Some((status, check)) => {
+            // Every alias stores a copy, and aliases that follow each other would otherwise grow their outputs without end.
+            let (name, output) = (cut_note(&check.name, MAX_NAME_BYTES), cut_note(&check.output, output_max_size));
+            (status, format!("Aliased check {name:?} failing: {output}"))
+        }
         None => (CheckStatus::Passing, "All checks passing.".to_owned()),
     }
 }
@@ -126,8 +123,9 @@ mod tests {
             status: status.into(),
             output: "why\n".into(),
         };
-        let judged =
-            |checks: Vec<AliasedCheck>| judge(&AliasView { index: 1, service_exists: true, checks }, "own", "web", "");
+        let judged = |checks: Vec<AliasedCheck>| {
+            judge(&AliasView { index: 1, service_ids: ["web".into()].into(), checks }, "own", "web", "", 4096)
+        };
         let failing = |name: &str| format!("Aliased check {name:?} failing: why\n");
         assert_eq!(judged(vec![]), (CheckStatus::Passing, "No checks found.".into()));
         assert_eq!(judged(vec![check("db", "critical")]), (CheckStatus::Passing, "No checks found.".into()));
@@ -141,13 +139,7 @@ mod tests {
         assert_eq!(judged(warning()), (CheckStatus::Warning, failing("-warning")));
         let critical = [warning(), vec![check("web", "critical"), check("", "critical")]].concat();
         assert_eq!(judged(critical), (CheckStatus::Critical, failing("web-critical")));
-        let gone = judge(&AliasView::default(), "own", "nope", "ext");
+        let gone = judge(&AliasView::default(), "own", "nope", "ext", 4096);
         assert_eq!(gone, (CheckStatus::Critical, "Service nope could not be found on node ext".into()));
-    }
-
-    #[test]
-    fn failing_queries_slow_down_to_a_minute() {
-        let waits: Vec<u64> = [1, 3, 4, 5, 6, 40, 64].into_iter().map(|n| backoff(n).as_secs()).collect();
-        assert_eq!(waits, [1, 1, 16, 32, 60, 60, 60]);
     }
 }

@@ -9,6 +9,7 @@ mod docker;
 mod grpc;
 mod h2ping;
 mod http;
+mod node_watch;
 mod output;
 mod proxy;
 mod runner;
@@ -22,6 +23,7 @@ mod ttl;
 mod udp;
 mod url;
 
+pub use node_watch::NodeWatches;
 pub use starts::Starts;
 pub use tls::CheckTls;
 pub use tribune_types::check_kind::{CheckKind, validate};
@@ -29,6 +31,7 @@ pub use tribune_types::check_kind::{CheckKind, validate};
 use dial::TlsOptions;
 use futures::future::BoxFuture;
 use runner::{Probe, Schedule, Thresholds};
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -46,8 +49,8 @@ pub trait CheckSink: Send + Sync + 'static {
 pub struct AliasView {
     /// Index of the answer, for the next blocking query; 0 for local views.
     pub index: Index,
-    /// The aliased service is there (true when no service was asked for).
-    pub service_exists: bool,
+    /// IDs of the node's services. A local view only has to contain the aliased one, if it exists.
+    pub service_ids: BTreeSet<String>,
     /// Checks of the service and of its node; those of other services are ignored.
     pub checks: Vec<AliasedCheck>,
 }
@@ -77,14 +80,9 @@ pub trait AliasSource: Send + Sync + 'static {
     fn local(&self, service_id: &str) -> AliasView;
     /// Changes whenever a local check or service does.
     fn local_changes(&self) -> watch::Receiver<u64>;
-    /// Blocking query of a node's checks (stale allowed up to 15 s, wait 1 minute).
-    fn remote<'a>(
-        &'a self,
-        node: &'a str,
-        service_id: &'a str,
-        token: &'a str,
-        min_index: Index,
-    ) -> BoxFuture<'a, Result<AliasView, Error>>;
+    /// Blocking query of a node's checks and services (stale allowed up to 15 s, wait 1 minute).
+    fn remote<'a>(&'a self, node: &'a str, token: &'a str, min_index: Index)
+    -> BoxFuture<'a, Result<AliasView, Error>>;
 }
 
 /// Where a definition came from; decides whether it may run scripts.
@@ -117,6 +115,8 @@ pub struct CheckEnv {
     pub starts: Arc<Starts>,
     /// Source of alias checks.
     pub alias: Arc<dyn AliasSource>,
+    /// Queries of other nodes, which alias checks share.
+    pub node_watches: Arc<NodeWatches>,
 }
 
 /// Shortest interval between runs that is accepted as configured.
@@ -140,6 +140,7 @@ impl CheckEnv {
             min_interval: MIN_INTERVAL,
             starts: Arc::default(),
             alias,
+            node_watches: Arc::default(),
         }
     }
 
@@ -232,7 +233,7 @@ pub struct Prepared {
 /// What a check does.
 enum Work {
     Ttl { ttl: Duration, output_max_size: usize },
-    Alias { node: String, service_id: String, token: String, source: Arc<dyn AliasSource> },
+    Alias(alias::Alias),
     Scheduled { schedule: Schedule, least: Duration, starts: Arc<Starts> },
 }
 
@@ -253,12 +254,15 @@ pub fn prepare(spec: CheckSpec<'_>, env: &CheckEnv) -> Result<Prepared, Error> {
     let output_max_size = output_limit(def, env);
     let work = match kind {
         CheckKind::Ttl => Work::Ttl { ttl: def.ttl.to_std(), output_max_size },
-        CheckKind::Alias => Work::Alias {
+        CheckKind::Alias => Work::Alias(alias::Alias {
+            check_id: check_id.into(),
             node: def.alias_node.clone(),
             service_id: def.alias_service.clone(),
             token: token.to_owned(),
+            output_max_size,
             source: env.alias.clone(),
-        },
+            watches: env.node_watches.clone(),
+        }),
         _ => {
             let probe = probe(kind, def, env, output_max_size)?;
             let (thresholds, interval) = (Thresholds::new(def), def.interval.to_std());
@@ -278,9 +282,7 @@ impl Prepared {
                 let ttl = Arc::new(ttl::Ttl::new(check_id, ttl, output_max_size, sink));
                 (tokio::spawn(ttl.clone().run()), Some(ttl))
             }
-            Work::Alias { node, service_id, token, source } => {
-                (tokio::spawn(alias::Alias { check_id, node, service_id, token, source, sink }.run()), None)
-            }
+            Work::Alias(alias) => (tokio::spawn(alias.run(sink)), None),
             Work::Scheduled { mut schedule, least, starts } => {
                 schedule.interval = at_least(&check_id, schedule.interval, least);
                 let delay = starts.delay(schedule.interval, Instant::now());

@@ -45,7 +45,7 @@ impl AliasSource for Views {
     fn local_changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
-    fn remote<'a>(&'a self, _: &'a str, _: &'a str, _: &'a str, _: Index) -> BoxFuture<'a, ApiResult<AliasView>> {
+    fn remote<'a>(&'a self, _: &'a str, _: &'a str, _: Index) -> BoxFuture<'a, ApiResult<AliasView>> {
         Box::pin(async {
             match self.remote.lock().await.recv().await {
                 Some(view) => view,

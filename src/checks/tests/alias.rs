@@ -11,7 +11,7 @@ fn view(status: &str) -> AliasView {
         output: "why".into(),
         ..AliasedCheck::default()
     };
-    AliasView { index: 7, service_exists: true, checks: vec![check] }
+    AliasView { index: 7, service_ids: ["web".into()].into(), checks: vec![check] }
 }
 
 #[tokio::test]
