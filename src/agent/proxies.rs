@@ -339,6 +339,18 @@ impl Source for Inside {
     ) -> BoxFuture<'a, std::result::Result<(Answer, Seen), QueryError>> {
         Box::pin(async move { self.answer(question, seen).await.map_err(QueryError::from) })
     }
+
+    fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, std::result::Result<Answer, QueryError>> {
+        Box::pin(async move {
+            let Question::Chain(of) = question else { return Ok(self.answer(question, &Seen::new()).await?.0) };
+            let (agent, mut args) = (super::cache::upgrade(&self.agent)?, chain(of));
+            *args.options_mut() = QueryOptions { allow_stale: true, ..self.options(&agent, &Seen::new()) };
+            // `call` also bypasses a server's cache of shared reads
+            let reply = agent.call::<DiscoveryChainGet>(args).await?;
+            let chain = reply.chain.ok_or_else(|| Error::new("there is no chain"))?;
+            Ok(Answer::Chain(Arc::new(chain)))
+        })
+    }
 }
 
 /// Lets some time pass before a question is asked again of whose answers nobody tells when they change.

@@ -134,10 +134,8 @@ impl Ways<'_> {
         let chain = self.facts.chain(chain_of(name, "", &settings))?;
         let cluster = format!("{}/{name}", self.port);
         let way = Way { facts: self.facts, own: self.own, name: &cluster, chain, settings: &settings };
-        let (mut routes, found) = way.walk()?;
-        // what no route of a router is for comes last
-        let route = routes.pop().unwrap_or_default();
-        clusters.extend(found.into_iter().filter(|(name, _)| route.splits.iter().any(|split| split.cluster == *name)));
+        let (route, found) = way.default_route()?;
+        clusters.extend(found);
         Ok(route)
     }
 

@@ -4,7 +4,7 @@ use crate::facts::{Facts, Missing};
 use crate::routes::Clusters;
 use crate::{api_gateway, inbound, ingress, mesh_gateway, peers, redirected, terminating, upstream};
 use serde_json::Value;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tribune_mesh::ConfigEntry;
 use tribune_mesh::entries::defaults::GLOBAL;
@@ -112,12 +112,14 @@ fn same(new: Arc<Cluster>, old: Option<&Arc<Cluster>>) -> Arc<Cluster> {
 pub struct State<'a> {
     parts: Parts,
     before: &'a ProxyState,
+    /// Names whose previous parts were copied. Upstreams may share a name, and one copy covers all of them.
+    restored: HashSet<String>,
 }
 
 impl State<'_> {
     /// Nothing is there yet.
     pub fn new(before: &ProxyState) -> State<'_> {
-        State { parts: Parts::default(), before }
+        State { parts: Parts::default(), before, restored: HashSet::new() }
     }
 
     /// The whole, for a proxy with this registration.
@@ -147,6 +149,9 @@ impl State<'_> {
 
     /// Adds what belongs to a service that is used or served, or what there was of it.
     pub fn add(&mut self, name: &str, found: Result<Parts, Missing>) {
+        if found.is_err() && !self.restored.insert(name.to_owned()) {
+            return;
+        }
         let parts = found.unwrap_or_else(|_| {
             let of_it =
                 |other: &str| other.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

@@ -1,5 +1,6 @@
 //! What a proxy has to know: each question with the type of its answer.
 
+use crate::budget::RouteBudget;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -103,12 +104,14 @@ pub enum Fact {
 pub struct Facts<'a> {
     known: &'a BTreeMap<Question, Fact>,
     asked: RefCell<BTreeSet<Question>>,
+    /// What the routes of this computation use.
+    pub(crate) routes: RefCell<RouteBudget>,
 }
 
 impl<'a> Facts<'a> {
     /// Nobody has asked yet.
     pub fn new(known: &'a BTreeMap<Question, Fact>) -> Facts<'a> {
-        Facts { known, asked: RefCell::default() }
+        Facts { known, asked: RefCell::default(), routes: RefCell::default() }
     }
 
     /// All that was asked for.

@@ -5,6 +5,7 @@
 //! its listeners or filters. Later states never wait: a part with an unknown input stays as it is,
 //! so that a changed intention takes effect immediately.
 
+use crate::budget::ChainBudget;
 use crate::compute::compute;
 use crate::error::QueryError;
 use crate::facts::{Answer, Fact, Facts, Question};
@@ -46,6 +47,14 @@ pub trait Source: Send + Sync + 'static {
     /// # Errors
     /// The query was rejected, or it failed.
     fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>>;
+
+    /// Returns the current result of a query, and leaves no cache entry that stores or refreshes it.
+    ///
+    /// # Errors
+    /// The query was rejected, or it failed.
+    fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, Result<Answer, QueryError>> {
+        Box::pin(async move { Ok(self.ask(question, &Seen::new()).await?.0) })
+    }
 }
 
 /// An answer that has come, or why none has.
@@ -110,6 +119,7 @@ async fn follow(
         known.into_iter().map(|(question, answer)| (question, Fact::Known(answer))).collect();
     let (mut open, mut failure) = (BTreeMap::<Question, Open>::new(), String::new());
     let (mut is_started, mut remote_deadline) = (false, None);
+    let (mut chains, mut over_budget) = (ChainBudget::new(&proxy), BTreeSet::new());
     loop {
         let answered = open.iter().filter_map(|(question, open)| Some((question.clone(), open.fact.clone()?)));
         let facts: BTreeMap<Question, Fact> = given.clone().into_iter().chain(answered).collect();
@@ -117,13 +127,23 @@ async fn follow(
         let (state, kind, asked) = {
             let facts = Facts::new(&facts);
             let kind = facts.registration(proxy.clone()).map(|service| service.kind.clone()).unwrap_or_default();
-            (compute(&facts, &proxy, &before), kind, facts.asked())
+            let state = compute(&facts, &proxy, &before);
+            let rejected = facts.routes.take().rejected;
+            for service in rejected.difference(&over_budget) {
+                let message = "routes exceed the proxy's memory budget: upstreams that do not fit reject all traffic";
+                tracing::error!(target: "proxy", proxy, service, "{message}");
+            }
+            over_budget = rejected;
+            (state, kind, facts.asked())
         };
         // without a state the computation ended early, and did not reach all queries that it needs
         if state.is_some() {
             open.retain(|question, _| asked.contains(question));
         }
-        start(&mut open, &asked, &given, |question| tokio::spawn(keep_asking(source.clone(), question, tell.clone())));
+        start(&mut open, &asked, &given, |question| {
+            tokio::spawn(keep_asking(chains.source(&source, &question), question, tell.clone()))
+        });
+        chains.prune();
         if !is_started {
             let unresolved = || open.iter().filter(|(_, open)| !open.is_resolved);
             let is_local_known = state.is_some() && unresolved().all(|(question, _)| question.is_remote());
@@ -163,7 +183,7 @@ fn start(
     open: &mut BTreeMap<Question, Open>,
     asked: &BTreeSet<Question>,
     given: &BTreeMap<Question, Fact>,
-    begin: impl Fn(Question) -> JoinHandle<()>,
+    mut begin: impl FnMut(Question) -> JoinHandle<()>,
 ) {
     for question in asked.iter().filter(|question| !given.contains_key(question)) {
         open.entry(question.clone()).or_insert_with(|| Open {

@@ -15,6 +15,7 @@
 //! | `peers` | other clusters: whom to trust, and how services there are reached |
 //! | `opaque` | free settings of registrations |
 //! | `follow` | open questions, and computing anew |
+//! | `budget` | memory budgets for discovery chains and their routes |
 //! | `api` | answers of an agent over HTTP |
 //! | `error` | failed and rejected queries |
 //! | `restrict` | required extensions and allowed paths, for the built-in proxy |
@@ -22,6 +23,7 @@
 
 mod api;
 mod api_gateway;
+mod budget;
 mod compute;
 mod error;
 mod facts;

@@ -145,18 +145,14 @@ fn far(facts: &Facts<'_>, own: &Own, datacenter: &str, is_federated: bool) -> Re
 fn exported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
     let settings = UpstreamSettings::default();
     let chain = facts.chain(chain_of(service, "", &settings))?;
-    let (mut routes, clusters) = Way { facts, own, name, chain, settings: &settings }.walk()?;
-    // what no route of a router is for comes last
-    let Some(Route { splits, .. }) = routes.pop() else { return Ok(Parts::default()) };
+    let (Route { splits, .. }, clusters) = Way { facts, own, name, chain, settings: &settings }.default_route()?;
     let near: BTreeSet<&str> = chain.near_targets().map(|target| target.id.as_str()).collect();
     let passed = |cluster: &Cluster| {
         let targets = cluster.targets.iter().filter(|target| near.contains(target.name.as_str()));
         let bare = |target: &Arc<Target>| Arc::new(Target { peer: None, ..Target::clone(target) });
         Arc::new(Cluster { targets: targets.map(bare).collect(), protocol: Protocol::Tcp, ..cluster.clone() })
     };
-    let is_used = |name: &String| splits.iter().any(|split| split.cluster == *name);
-    let clusters = clusters.into_iter().filter(|(name, _)| is_used(name));
-    let clusters: Clusters = clusters.map(|(name, cluster)| (name, passed(&cluster))).collect();
+    let clusters: Clusters = clusters.into_iter().map(|(name, cluster)| (name, passed(&cluster))).collect();
     if clusters.values().flat_map(|cluster| &cluster.targets).all(|target| target.endpoints.is_empty()) {
         return Ok(Parts::default());
     }

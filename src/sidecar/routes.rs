@@ -5,7 +5,7 @@ use crate::facts::{Facts, InstancesOf, Missing};
 use crate::mesh_gateway::gateways;
 use crate::peers::imported;
 use crate::rules::{path, value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use tribune_mesh::entries::parts::{HeaderModifiers, Meta, PassiveHealthCheck};
 use tribune_mesh::entries::resolver::{HashPolicy, LoadBalancer};
 use tribune_mesh::entries::routing::{HeaderMatch, HttpMatch, QueryMatch, RouteDestination};
 use tribune_mesh::proxy_state::*;
+use tribune_mesh::shape::Shaped;
 use tribune_types::service::TERMINATING_GATEWAY;
 use tribune_types::{CheckServiceNode, CheckStatus, GoDuration, wan};
 
@@ -42,15 +43,68 @@ impl Way<'_> {
     /// # Errors
     /// Instances of a service are not known yet. Those that only stand in for others may be missing.
     pub fn walk(&self) -> Result<(Vec<Route>, Clusters), Missing> {
-        let mut clusters = Clusters::new();
+        self.build(self.router())
+    }
+
+    /// Like [`Way::walk`], but only for the last route, which takes the requests that no route of a router matches.
+    ///
+    /// # Errors
+    /// Instances of a service are not known yet.
+    pub fn default_route(&self) -> Result<(Route, Clusters), Missing> {
+        let (mut routes, clusters) = self.build(self.router().map(|all| &all[all.len().saturating_sub(1)..]))?;
+        Ok((routes.pop().unwrap_or_default(), clusters))
+    }
+
+    /// Returns the routes of the chain's router, if it has one.
+    fn router(&self) -> Option<&[ChainRoute]> {
         let start = self.chain.nodes.get(&self.chain.start_node);
-        let routes = match start {
-            Some(node) if node.kind == "router" => {
-                node.routes.iter().map(|route| self.route(route, &mut clusters)).collect::<Result<_, _>>()?
-            }
-            _ => vec![self.led_to(&self.chain.start_node, &mut clusters)?],
+        start.filter(|node| node.kind == "router").map(|node| &node.routes[..])
+    }
+
+    /// Builds and charges routes. If they exceed the proxy's budget, the result is one route that rejects all traffic.
+    fn build(&self, router: Option<&[ChainRoute]>) -> Result<(Vec<Route>, Clusters), Missing> {
+        let (service, mut clusters) = (&self.chain.service_name, Clusters::new());
+        let available = self.facts.routes.borrow().available(service);
+        let Some(bytes) = self.estimate(router, available) else {
+            self.facts.routes.borrow_mut().rejected.insert(service.clone());
+            return Ok((vec![Route::default()], clusters));
+        };
+        // charged even if instances are missing, because the upstream then keeps its previous routes
+        self.facts.routes.borrow_mut().charge(service, bytes);
+        let routes = match router {
+            Some(routes) => routes.iter().map(|route| self.route(route, &mut clusters)).collect::<Result<_, _>>()?,
+            None => vec![self.led_to(&self.chain.start_node, &mut clusters)?],
         };
         Ok((routes, clusters))
+    }
+
+    /// Estimates the memory of routes and their clusters, without endpoints. Returns `None` if it exceeds `limit`.
+    fn estimate(&self, router: Option<&[ChainRoute]>, limit: usize) -> Option<usize> {
+        let routes = router.into_iter().flatten().map(|route| (route.definition.heap_bytes(), &route.next_node));
+        let (mut bytes, mut resolvers) = (0, BTreeSet::new());
+        for (definition, key) in routes.chain(router.is_none().then_some((0, &self.chain.start_node))) {
+            let Some(node) = self.chain.nodes.get(key) else { continue };
+            bytes += size_of::<Route>() + definition;
+            let splits = node.splits.iter().map(|split| (split.definition.heap_bytes(), &split.next_node));
+            for (definition, key) in splits.chain(node.splits.is_empty().then_some((0, key))) {
+                bytes += size_of::<Split>() + definition + self.name.len() + key.len();
+                if resolvers.insert(key) {
+                    bytes += self.chain.nodes.get(key).map_or(0, |node| self.estimate_cluster(node));
+                }
+                if bytes > limit {
+                    return None;
+                }
+            }
+        }
+        Some(bytes)
+    }
+
+    fn estimate_cluster(&self, node: &Node) -> usize {
+        let Some(resolved) = &node.resolver else { return 0 };
+        let failover = resolved.failover.iter().flat_map(|failover| &failover.targets);
+        let targets = std::iter::once(&resolved.target).chain(failover).filter_map(|id| self.chain.targets.get(id));
+        let targets: usize = targets.map(|target| size_of::<Target>() + target.heap_bytes()).sum();
+        size_of::<Cluster>() + node.load_balancer.heap_bytes() + targets
     }
 
     /// A route for all requests, to what the node with this key comes to.
