@@ -190,7 +190,13 @@ async fn push_updates(
                     return Err(Status::unavailable("the agent is ending"));
                 }
                 let state = states.borrow_and_update().clone();
+                let was_over_budget = translator.over_budget() > 0;
                 exchange.update(translator.translate(&state));
+                let rejected = translator.over_budget();
+                if rejected > 0 && !was_over_budget {
+                    let message = "xDS resources exceed the proxy's memory budget: those that do not fit reject all traffic";
+                    tracing::error!(target: "agent.envoy", proxy = id, rejected, "{message}");
+                }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! What users say about Envoy alone: access logs, resources of their own in the place of ours, and extensions (`spec/mesh.md` 2.13, 13.5).
 
 use crate::arguments::copy;
+use crate::budget::{MAX_COPIED_BYTES, heap_bytes, log_too_large};
 use crate::clusters::{alone, seconds, speak_http2};
 use crate::encode::{encode, plain};
 use crate::listeners::named;
@@ -16,6 +17,9 @@ use tribune_types::service::{API_GATEWAY, ConnectProxyConfig};
 
 /// The type of the filter that looks at requests.
 const MANAGER_TYPE: &str = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+
+/// Estimated memory of the filter that an extension adds, without its arguments.
+const FILTER_BYTES: usize = 512;
 
 /// The filter behind which others stand: it knows who may come in.
 const RBAC: &str = "envoy.filters.http.rbac";
@@ -315,6 +319,10 @@ impl Changed<'_> {
     /// If a required extension fails, the result is the resource's replacement that rejects traffic.
     pub fn by_extensions(&self, mut value: Value) -> (Option<Value>, More) {
         let mut more = More::new();
+        if self.copied_bytes(&mut value) > MAX_COPIED_BYTES {
+            log_too_large(self.name);
+            return (self.closed(), more);
+        }
         let extensions = for_proxy(&self.state.settings.envoy_extensions, &self.state.kind);
         for ProxyExtension { name: extension, required, arguments } in extensions {
             let mut changed = value.clone();
@@ -340,8 +348,32 @@ impl Changed<'_> {
         (Some(value), more)
     }
 
+    /// Estimates the memory of the filters that extensions add to a listener, one for each of its filter lists.
+    fn copied_bytes(&self, value: &mut Value) -> usize {
+        let extensions = for_proxy(&self.state.settings.envoy_extensions, &self.state.kind);
+        let adds_filter = |extension: &ProxyExtension<'_>| match extension.name {
+            "builtin/lua" => self.is_listener(extension.arguments.word("Listener")),
+            "builtin/wasm" | "builtin/otel-access-logging" => {
+                self.is_listener(extension.arguments.word("ListenerType"))
+            }
+            "builtin/ext-authz" => self.is_listener("inbound"),
+            _ => false,
+        };
+        let filters = extensions.filter(adds_filter);
+        let bytes: usize = filters.map(|extension| FILTER_BYTES + heap_bytes(extension.arguments.0)).sum();
+        if bytes == 0 {
+            return 0;
+        }
+        let logs = |chain: &mut Value| {
+            let filters = chain.get("filters").and_then(Value::as_array).into_iter().flatten();
+            filters.filter(|filter| filter["typed_config"]["access_log"].is_array()).count().max(1)
+        };
+        let copies: usize = chains(value).filter(|chain| chain.is_object()).map(logs).sum();
+        bytes.saturating_mul(copies.max(http_filter_lists(value).len()))
+    }
+
     /// Listeners and clusters are removed. Envoy would keep its last routes and endpoints, so those are sent empty.
-    fn closed(&self) -> Option<Value> {
+    pub fn closed(&self) -> Option<Value> {
         match self.kind {
             Kind::Routes => Some(json!({ "name": self.name })),
             Kind::Endpoints => Some(json!({ "cluster_name": self.name })),

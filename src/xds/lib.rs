@@ -10,11 +10,13 @@
 //! | `arguments` | what extensions are told, in the words of Envoy |
 //! | `names` | how resources are called |
 //! | `schema`, `encode` | JSON to protobuf, by a table of Envoy's messages |
+//! | `budget` | memory budgets for the resources of one proxy |
 //! | `resources` | all of it for a state, with versions |
 //! | `exchange`, `messages` | what is told when |
 
 mod additions;
 mod arguments;
+mod budget;
 mod clusters;
 pub mod encode;
 mod exchange;

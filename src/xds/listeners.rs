@@ -1,6 +1,7 @@
 //! Listeners (`spec/mesh.md` 13.2, 15.3).
 
 use crate::additions::Side;
+use crate::budget::{Budget, MAX_COPIED_BYTES, heap_bytes, log_too_large};
 use crate::clusters::{seconds, socket};
 use crate::{additions, mesh, names, routes, rules, secrets, tokens};
 use routes::Clusters;
@@ -191,9 +192,11 @@ fn redirected(outbound: &Outbound, chains: Vec<Map<String, Value>>, state: &Prox
         "name": names::listener_at(names::OUTBOUND, outbound.bind),
         "address": socket(&outbound.bind.ip().to_string(), outbound.bind.port()),
         "traffic_direction": "OUTBOUND",
-        "filter_chains": chains,
+        "filter_chains": [],
         "listener_filters": [original()],
     });
+    // assigned because `json!` would copy them
+    value["filter_chains"] = chains.into();
     if outbound.elsewhere {
         let to = Filters { state, prefix: "upstream.original-destination" };
         value["default_filter_chain"] = json!({ "filters": [to.connections(names::ELSEWHERE.into())] });
@@ -218,17 +221,38 @@ fn nobody() -> Map<String, Value> {
     Map::from_iter([("filters".to_owned(), json!([refuse, pass]))])
 }
 
-/// All listeners of a state by their names, each with the side on which it is.
-pub fn listeners(state: &ProxyState, clusters: &Clusters<'_>, datacenter: &str) -> Vec<(String, Side, Value)> {
-    let (mut found, mut redirected, mut by_name, mut by_port) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+/// Returns whether the access log and tracing settings in the filter chains that share a socket exceed the budget.
+fn are_shared_chains_too_large(state: &ProxyState, is_shared: fn(&Bind) -> bool) -> bool {
+    let settings = additions::access_logs(&state.settings).into_iter().chain(additions::tracing(&state.settings));
+    let bytes: usize = settings.map(|setting| heap_bytes(&setting)).sum();
+    bytes.saturating_mul(state.listeners.iter().filter(|listener| is_shared(&listener.bind)).count()) > MAX_COPIED_BYTES
+}
+
+/// Builds the listeners of a state one at a time and passes each to `emit` with its name and side.
+/// Outbound listeners are skipped once `budget` is exhausted.
+pub fn listeners(
+    state: &ProxyState,
+    clusters: &Clusters<'_>,
+    datacenter: &str,
+    budget: &Budget,
+    mut emit: impl FnMut(String, Side, Value),
+) {
+    let (mut redirected, mut by_name, mut by_port) = (Vec::new(), Vec::new(), Vec::new());
+    let omits_redirected = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Redirected(_)));
+    let omits_names = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Names(_)));
+    let omits_ports = are_shared_chains_too_large(state, |bind| matches!(bind, Bind::Port(_)));
     for listener in &state.listeners {
         let (matched, place) = match &listener.bind {
-            Bind::Redirected(addresses) => (ranges(addresses), &mut redirected),
-            Bind::Names(names) => (json!({ "server_names": names }), &mut by_name),
-            Bind::Port(port) => (json!({ "destination_port": port }), &mut by_port),
-            Bind::Tcp(_) | Bind::Unix(..) => continue,
+            Bind::Redirected(addresses) if !omits_redirected => (ranges(addresses), &mut redirected),
+            Bind::Names(names) if !omits_names => (json!({ "server_names": names }), &mut by_name),
+            Bind::Port(port) if !omits_ports => (json!({ "destination_port": port }), &mut by_port),
+            _ => continue,
         };
         let mut chain = chain(listener, clusters, state, datacenter);
+        // without a filter chain, connections to a virtual IP would be passed through
+        if matches!(listener.bind, Bind::Redirected(_)) && chain.get("filters") == Some(&json!([])) {
+            chain = nobody();
+        }
         // one that leads nowhere is none
         if chain.get("filters").is_some_and(|filters| filters.as_array().is_some_and(|filters| !filters.is_empty())) {
             chain.insert("name".to_owned(), listener.name.clone().into());
@@ -240,9 +264,17 @@ pub fn listeners(state: &ProxyState, clusters: &Clusters<'_>, datacenter: &str) 
         named("envoy.filters.listener.tls_inspector", "filters.listener.tls_inspector.v3.TlsInspector", json!({}));
     for listener in state.listeners.iter().filter(|listener| matches!(listener.bind, Bind::Tcp(_) | Bind::Unix(..))) {
         let name = names::listener(listener);
+        let is_public = Side::of(listener) == Side::Inbound;
+        if (omits_names && listener.accept == Accept::ByName) || (omits_ports && is_public) {
+            log_too_large(&name);
+            continue;
+        }
+        if !is_public && !budget.may_build() {
+            continue;
+        }
         if let Some(mut own) = additions::own_listener(state, listener, protocols(listener.protocol)) {
             own["name"] = name.clone().into();
-            found.push((name, Side::of(listener), own));
+            emit(name, Side::of(listener), own);
             continue;
         }
         let value = match listener.accept {
@@ -254,11 +286,14 @@ pub fn listeners(state: &ProxyState, clusters: &Clusters<'_>, datacenter: &str) 
             }
             _ => own(&name, listener, &[chain(listener, clusters, state, datacenter)], &[]),
         };
-        found.push((name, Side::of(listener), value));
+        emit(name, Side::of(listener), value);
     }
     if let Some(outbound) = &state.outbound {
-        let value = self::redirected(outbound, redirected, state);
-        found.push((names::listener_at(names::OUTBOUND, outbound.bind), Side::Outbound, value));
+        let name = names::listener_at(names::OUTBOUND, outbound.bind);
+        if omits_redirected {
+            log_too_large(&name);
+        } else {
+            emit(name, Side::Outbound, self::redirected(outbound, redirected, state));
+        }
     }
-    found
 }

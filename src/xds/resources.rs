@@ -1,6 +1,7 @@
 //! The resources that a state comes to, encoded and with their versions.
 
 use crate::additions::{Changed, Side};
+use crate::budget::{Budget, ENDPOINT_BYTES, MAX_ENCODED_BYTES};
 use crate::names::{self, hash};
 use crate::{additions, clusters, encode, listeners, mesh, secrets, tokens};
 use bytes::Bytes;
@@ -77,6 +78,9 @@ impl Resources {
     }
 }
 
+/// The cluster of the proxy's own service, which inbound traffic needs.
+const LOCAL_APP: &str = "local_app";
+
 /// Some resources.
 type Part = Vec<(Kind, String, Resource)>;
 
@@ -88,7 +92,10 @@ pub struct Translator {
     identity: Option<(Arc<Identity>, Part)>,
     settings: Arc<ConnectProxyConfig>,
     mesh: Option<Arc<MeshDefaults>>,
-    entrances: Option<(Entrances, Part)>,
+    /// The last listeners and routes, and how many of them were over budget.
+    entrances: Option<(Entrances, (Part, usize))>,
+    /// Number of resources that were over budget in the last state.
+    rejected: usize,
 }
 
 /// All that listeners and their routes are made of besides the settings: instances come and go far more often than any of it changes.
@@ -143,6 +150,58 @@ fn extended(
     }
 }
 
+/// Returns the encoded size of some resources.
+fn size(part: &Part) -> usize {
+    part.iter().map(|(_, name, resource)| name.len() + resource.body.len()).sum()
+}
+
+/// Adds a listener or route configuration if it fits the budget, and otherwise its replacement that rejects traffic.
+/// Inbound resources are not charged, so that changed intentions always reach Envoy.
+fn charged(resource: &Changed<'_>, value: Option<Value>, budget: &Budget, previous: &Resources, part: &mut Part) {
+    let named = |value| (resource.name.to_owned(), value);
+    if let Some(value) = value {
+        let mut built = Part::new();
+        extended(resource.state, resource.kind, resource.side, [named(value)], &mut built);
+        if resource.side == Side::Inbound || budget.charge(size(&built)) {
+            // the stream still holds the previous resources, so unchanged ones share their memory
+            for (kind, name, new) in built {
+                let old = previous.of(kind).get(&name).filter(|old| **old == new).cloned();
+                part.push((kind, name, old.unwrap_or(new)));
+            }
+            return;
+        }
+    }
+    encoded(resource.kind, resource.closed().map(named), part);
+}
+
+/// Encodes the Envoy clusters and endpoints of one cluster.
+fn cluster_part(state: &ProxyState, key: &str, cluster: &Cluster) -> Part {
+    let (mut clusters, endpoints) = clusters::clusters(key, cluster);
+    if let (Some(own), [(_, value)]) = (additions::own_cluster(&state.settings, key, cluster), &mut clusters[..]) {
+        *value = own;
+    }
+    let is_near = cluster.targets.iter().all(|target| target.peer.is_none());
+    let side = if is_near { Side::Inbound } else { Side::Outbound };
+    let bounds = mesh::bounds(state, |tls| tls.outgoing.as_ref()).filter(|_| !is_near);
+    let sockets = clusters.iter_mut().filter_map(|(_, value)| value.get_mut("transport_socket"));
+    sockets.for_each(|tls| mesh::bind(tls, bounds));
+    let mut part = Part::new();
+    let clusters = clusters.into_iter().map(|cluster| (Kind::Cluster, cluster));
+    for (kind, resource) in clusters.chain(endpoints.into_iter().map(|endpoints| (Kind::Endpoints, endpoints))) {
+        extended(state, kind, side, [resource], &mut part);
+        // each failover target is a cluster with its own copy of the settings; the caller rejects this part
+        if size(&part) > MAX_ENCODED_BYTES + endpoint_allowance(cluster) {
+            break;
+        }
+    }
+    part
+}
+
+/// Returns how many encoded bytes of a cluster are not charged.
+fn endpoint_allowance(cluster: &Cluster) -> usize {
+    cluster.targets.iter().map(|target| target.endpoints.len() * ENDPOINT_BYTES).sum()
+}
+
 impl Translator {
     /// For proxies of this datacenter.
     pub fn new(datacenter: &str) -> Translator {
@@ -154,6 +213,7 @@ impl Translator {
             settings: Arc::default(),
             mesh: None,
             entrances: None,
+            rejected: 0,
         }
     }
 
@@ -172,38 +232,52 @@ impl Translator {
             Arc::ptr_eq(&self.settings, &state.settings) && self.mesh == state.mesh && self.kind == state.kind;
         self.kind.clone_from(&state.kind);
         (self.settings, self.mesh) = (state.settings.clone(), state.mesh.clone());
-        self.clusters
-            .retain(|key, (old, _)| is_same && state.clusters.get(key).is_some_and(|new| Arc::ptr_eq(old, new)));
-        for (key, cluster) in &state.clusters {
-            self.clusters.entry(key.clone()).or_insert_with(|| {
-                let (mut clusters, endpoints) = clusters::clusters(key, cluster);
-                if let (Some(own), [(_, value)]) =
-                    (additions::own_cluster(&state.settings, key, cluster), &mut clusters[..])
-                {
-                    *value = own;
-                }
-                let is_near = cluster.targets.iter().all(|target| target.peer.is_none());
-                let side = if is_near { Side::Inbound } else { Side::Outbound };
-                let bounds = mesh::bounds(state, |tls| tls.outgoing.as_ref()).filter(|_| !is_near);
-                let sockets = clusters.iter_mut().filter_map(|(_, value)| value.get_mut("transport_socket"));
-                sockets.for_each(|tls| mesh::bind(tls, bounds));
-                let mut part = Part::new();
-                extended(state, Kind::Cluster, side, clusters, &mut part);
-                extended(state, Kind::Endpoints, side, endpoints, &mut part);
-                (cluster.clone(), part)
-            });
-        }
+        let rejected_clusters = self.update_clusters(state, is_same);
         let known = self.identity.iter().map(|(_, part)| part).chain(self.clusters.values().map(|(_, part)| part));
         known.for_each(|part| resources.add(part));
         let entrances = Entrances::of(state);
-        let known = self.entrances.take().filter(|(before, _)| is_same && *before == entrances);
-        let (_, part) = self.entrances.insert(known.unwrap_or_else(|| (entrances, self.entrances(state))));
+        let built = match self.entrances.take() {
+            Some((before, built)) if is_same && before == entrances => built,
+            known => {
+                let mut previous = Resources::default();
+                known.iter().for_each(|(_, (part, _))| previous.add(part));
+                self.entrances(state, &previous)
+            }
+        };
+        let (_, (part, rejected)) = self.entrances.insert((entrances, built));
         resources.add(part);
+        self.rejected = *rejected + rejected_clusters;
         resources
     }
 
-    /// Listeners with their routes, and what only they lead to.
-    fn entrances(&self, state: &ProxyState) -> Part {
+    /// Returns how many resources of the last state exceeded the proxy's memory budget, and so reject traffic.
+    pub fn over_budget(&self) -> usize {
+        self.rejected
+    }
+
+    /// Encodes the clusters that changed. Returns how many are over budget and left out.
+    fn update_clusters(&mut self, state: &ProxyState, is_same: bool) -> usize {
+        let (mut previous, budget) = (std::mem::take(&mut self.clusters), Budget::default());
+        // clusters that are in use come first, so that new ones cannot displace them
+        let mut clusters: Vec<_> = state.clusters.iter().collect();
+        clusters.sort_by_key(|(key, _)| !previous.contains_key(*key));
+        for (key, cluster) in clusters {
+            let is_exempt = key == LOCAL_APP;
+            let part = match previous.remove(key).filter(|(old, _)| is_same && Arc::ptr_eq(old, cluster)) {
+                Some((_, part)) => part,
+                None if is_exempt || budget.may_build() => cluster_part(state, key, cluster),
+                None => continue,
+            };
+            if is_exempt || budget.charge(size(&part).saturating_sub(endpoint_allowance(cluster))) {
+                self.clusters.insert(key.clone(), (cluster.clone(), part));
+            }
+        }
+        budget.rejected()
+    }
+
+    /// Listeners with their routes, and what only they lead to. Also returns how many are over budget.
+    fn entrances(&self, state: &ProxyState, previous: &Resources) -> (Part, usize) {
+        let budget = Budget::default();
         let find = |key: &str| state.clusters.get(key).map(|cluster| &**cluster);
         let mut part = Part::new();
         if state.outbound.is_some_and(|outbound| outbound.elsewhere) {
@@ -217,11 +291,25 @@ impl Translator {
             if let Some(identity) = &listener.identity {
                 encoded(Kind::Secret, secrets::secrets(Some(&listener.name), identity), &mut part);
             }
-            extended(state, Kind::Routes, Side::of(listener), listeners::routes(listener, &find), &mut part);
         }
-        for (name, side, value) in listeners::listeners(state, &find, &self.datacenter) {
-            extended(state, Kind::Listener, side, [(name, value)], &mut part);
+        listeners::listeners(state, &find, &self.datacenter, &budget, |name, side, value| {
+            charged(
+                &Changed { state, kind: Kind::Listener, side, name: &name },
+                Some(value),
+                &budget,
+                previous,
+                &mut part,
+            );
+        });
+        // smaller route tables come first, so that large ones cannot displace them
+        let mut routed: Vec<_> = state.listeners.iter().filter(|listener| listener.protocol.has_requests()).collect();
+        routed.sort_by_key(|listener| listener.routes.len());
+        for listener in routed {
+            let (name, side) = (listeners::route_name(listener), Side::of(listener));
+            let may_build = side == Side::Inbound || budget.may_build();
+            let value = may_build.then(|| listeners::routes(listener, &find)).flatten().map(|(_, value)| value);
+            charged(&Changed { state, kind: Kind::Routes, side, name: &name }, value, &budget, previous, &mut part);
         }
-        part
+        (part, budget.rejected())
     }
 }

@@ -1,5 +1,6 @@
 //! Routes of requests (`spec/mesh.md` 13.4, 19.3). They travel apart from their listeners, whose connections go on when a route changes.
 
+use crate::budget::{MAX_COPIED_BYTES, heap_bytes, log_too_large};
 use crate::clusters::seconds;
 use crate::{matching, names};
 use serde_json::{Map, Value, json};
@@ -10,11 +11,17 @@ use tribune_mesh::proxy_state::*;
 pub fn configuration(name: &str, listener: &Listener, clusters: &Clusters<'_>, filters: &Value) -> Value {
     // a host has the routes that name it, in their order; what fits best is found by Envoy
     let mut hosts: Vec<(&str, Vec<Value>)> = Vec::new();
+    let mut bytes = 0;
     // one that cannot be read is left out, and does not keep Envoy from the others
     for route in listener.routes.iter().filter(|route| route.matches.is_readable()) {
         let value = self::route(route, clusters);
         let named: Vec<&str> =
             if route.hosts.is_empty() { vec!["*"] } else { route.hosts.iter().map(String::as_str).collect() };
+        bytes += heap_bytes(&value) * named.len();
+        if bytes > MAX_COPIED_BYTES {
+            log_too_large(name);
+            return json!({ "name": name });
+        }
         for host in named {
             match hosts.iter_mut().find(|(known, _)| *known == host) {
                 Some((_, routes)) => routes.push(value.clone()),
@@ -24,10 +31,15 @@ pub fn configuration(name: &str, listener: &Listener, clusters: &Clusters<'_>, f
     }
     let host = |(host, routes): (&str, Vec<Value>)| {
         let name = if host == "*" { name } else { host };
-        json!({ "name": name, "domains": [host], "routes": routes, "typed_per_filter_config": filters })
+        let mut host = json!({ "name": name, "domains": [host], "routes": [], "typed_per_filter_config": filters });
+        // assigned because `json!` would copy them
+        host["routes"] = routes.into();
+        host
     };
-    let hosts: Vec<Value> = hosts.into_iter().map(host).collect();
-    json!({ "name": name, "virtual_hosts": hosts, "validate_clusters": false, "ignore_port_in_host_matching": true })
+    let mut value =
+        json!({ "name": name, "virtual_hosts": [], "validate_clusters": false, "ignore_port_in_host_matching": true });
+    value["virtual_hosts"] = hosts.into_iter().map(host).collect();
+    value
 }
 
 /// The clusters of a state by the names that routes give.

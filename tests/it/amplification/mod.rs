@@ -3,11 +3,13 @@
 //! [`http`], [`rpc`], [`grpc`] and [`entries`] walk the tables of routes, methods and config entry kinds and generate inputs for
 //! every field, so a new row is covered without a change here. [`regressions`] has inputs that need more than one field.
 
+mod agent;
 mod entries;
 mod grpc;
 mod http;
 mod regressions;
 mod rpc;
+mod xds;
 
 use crate::support::*;
 use serde_json::{Map, Value, json};
