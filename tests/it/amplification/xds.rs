@@ -233,7 +233,8 @@ async fn upstreams_cannot_multiply_extensions_or_tracing() {
         (vec![json!({ "Name": "builtin/property-override", "Arguments": arguments })], json!({}), Kind::Cluster),
     ] {
         let victim = start(&extensions);
-        register(&victim, 500, http_upstream, &config);
+        // Without a budget these copies take 100 MB. More upstreams only add their own cost, which leaves no margin for noise.
+        register(&victim, 250, http_upstream, &config);
         let stream = open_over_budget(&victim, "xDS resources exceed the proxy's memory budget").await;
         assert!(stream.count(kind) < 40, "{kind:?}");
     }
