@@ -36,9 +36,8 @@ async fn fire(call: &mut Call<'_>) -> Result<Answer> {
         call.require(Resource::Event, Access::Write, &event.name).await?;
     }
     event.payload = Blob(call.bytes(super::upload::BODY_LIMIT).await?);
-    match event.node_filter.is_empty() && event.service_filter.is_empty() && event.tag_filter.is_empty() {
-        true => event.validate()?,
-        false => beside_others(|| event.validate()).await?,
+    if [&event.node_filter, &event.service_filter, &event.tag_filter].iter().any(|filter| !filter.is_empty()) {
+        beside_others(|| event.validate()).await?;
     }
     let request = EventFireRequest {
         datacenter: call.datacenter(),
