@@ -3,7 +3,8 @@
 
 use crate::Server;
 use std::collections::{HashMap, HashSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tribune_gossip::MemberStatus;
 use tribune_state::WatchSet;
 use tribune_types::Result;
