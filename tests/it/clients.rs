@@ -322,13 +322,7 @@ fn what_waits_for_a_change_outlives_the_loss_of_all_servers() {
         let (address, target) = (client.http_address(), format!("/v1/kv/key?raw&wait=60s&index={index}"));
         std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
     };
-    wait_until("the query at the server", || {
-        let metrics = cluster.servers[0].ask_json("/v1/agent/metrics");
-        let gauges = metrics["Gauges"].as_array().cloned().unwrap_or_default();
-        gauges.iter().any(|gauge| {
-            gauge["Name"].as_str().is_some_and(|name| name.ends_with("queries_blocking")) && gauge["Value"] != 0
-        })
-    });
+    cluster.servers[0].wait_for_blocked_query();
     cluster.servers[0].kill();
     wait_until("no server", || client.get("/v1/kv/key").text().trim() == "No known Consul servers");
     cluster.servers[0].restart_member();

@@ -89,6 +89,8 @@ fn a_blocking_read_of_a_query_wakes_when_it_changes() {
     let target = format!("/v1/query/{id}?index={index}&wait=60s");
     let address = agent.http_address();
     let waiting = std::thread::spawn(move || request(&address, "GET", &target, &[], &[]).expect("an answer"));
+    // All queries share one index, so a read that arrived after the next write would not block.
+    agent.wait_for_blocked_query();
     create(&agent, r#"{"Name":"other","Service":{"Service":"web"}}"#);
     agent.put_ok(&format!("/v1/query/{id}"), r#"{"Name":"b","Service":{"Service":"web"}}"#);
     let answer = waiting.join().expect("no panic");

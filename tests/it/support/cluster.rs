@@ -214,6 +214,17 @@ impl Cluster {
 }
 
 impl TestAgent {
+    /// Waits until a blocking query is waiting on this server.
+    pub fn wait_for_blocked_query(&self) {
+        wait_until("a blocked query at the server", || {
+            let metrics = self.ask_json("/v1/agent/metrics");
+            let gauges = metrics["Gauges"].as_array().cloned().unwrap_or_default();
+            gauges.iter().any(|gauge| {
+                gauge["Name"].as_str().is_some_and(|name| name.ends_with("queries_blocking")) && gauge["Value"] != 0
+            })
+        });
+    }
+
     /// GET with little patience; `None` when nothing answers.
     pub fn ask(&self, target: &str) -> Option<Response> {
         request_within(ASK, &self.http_address(), "GET", target, &self.token_header(), b"").ok()
