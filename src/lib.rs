@@ -50,7 +50,6 @@ pub use tribune_rpc as rpc;
 pub use tribune_server as server;
 pub use tribune_sidecar as sidecar;
 pub use tribune_state as state;
-pub use tribune_tasks as tasks;
 pub use tribune_telemetry as telemetry;
 pub use tribune_tls as tls;
 pub use tribune_types as types;

@@ -9,6 +9,9 @@
 //! | `coordinate` | network coordinates (Vivaldi) |
 //! | `pool` | a running pool: sockets and timers around the parts above |
 
+// This crate runs in the simulation; see clippy.toml.
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod coordinate;
 #[doc(hidden)]
 pub mod fuzzing;

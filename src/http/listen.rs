@@ -20,7 +20,6 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tribune_agent::Agent;
 use tribune_agent::listener::{Socket, Stream};
-use tribune_tasks::repolled;
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Counter;
 use tribune_tls::text::{error_text, tls_error};
@@ -232,8 +231,7 @@ where
         client,
     };
     let api = api::of_connection(context.api.clone(), &Arc::new(origin), &requests);
-    // hyper wakes its own task for the body of each request
-    repolled(serve_connection(&context.protocols, stream, api, phase)).map(|ended| {
+    serve_connection(&context.protocols, stream, api, phase).map(|ended| {
         // all other ends are the client's affair
         if ended.is_err_and(|error| error.is_parse_too_large()) {
             limits::HTTP_HEADERS.exceeded();

@@ -11,7 +11,8 @@ use openraft::{ChangeMembers, ServerState};
 use rand::RngExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tribune_telemetry::metrics::{Counter, Sample};
 use tribune_types::Error;
 
@@ -152,7 +153,7 @@ async fn keep_snapshots(inner: Arc<Inner>) {
     let mut rules = inner.snapshot_rules.subscribe();
     loop {
         // servers of a cluster shall not all do this at the same moment
-        let pause = rules.borrow_and_update().interval.mul_f64(1.0 + rand::rng().random::<f64>());
+        let pause = rules.borrow_and_update().interval.mul_f64(1.0 + tribune_env::rng().random::<f64>());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             Ok(()) = rules.changed() => continue,
@@ -242,7 +243,7 @@ pub(crate) async fn take_snapshot(inner: &Arc<Inner>) -> Result<StoredSnapshot, 
     let at = view.at.applied;
     let snapshots = inner.snapshots.clone();
     let stored =
-        tokio::task::spawn_blocking(move || view.write(&snapshots)).await.map_err(|error| stopped(&error))??;
+        tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(|error| stopped(&error))??;
     *inner.prepared.lock() = Some(stored.clone());
     inner.engine.trigger().snapshot().await.map_err(|error| stopped(&error))?;
     let noted = inner.engine.wait(Some(NOTED_LIMIT)).metrics(|metrics| metrics.snapshot >= Some(at), "snapshot").await;

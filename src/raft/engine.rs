@@ -70,6 +70,11 @@ pub(crate) struct ServerNode {
     pub address: String,
 }
 
+/// openraft's tokio runtime, with election timeouts drawn from a seed so that a simulation can
+/// replay them. A call into openraft that spawns a task must run inside [`Runtime::scope`]; of the
+/// calls that this crate makes, only the constructor does.
+pub(crate) type Runtime = openraft::rt::deterministic_rng::DeterministicRng<openraft::impls::TokioRuntime>;
+
 openraft::declare_raft_types!(
     /// Servers are UUIDs, a term has at most one leader.
     pub(crate) TypeConfig:
@@ -79,7 +84,7 @@ openraft::declare_raft_types!(
         Node = ServerNode,
         Term = u64,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, Uuid>,
-        AsyncRuntime = super::runtime::Runtime,
+        AsyncRuntime = Runtime,
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;

@@ -4,6 +4,9 @@
 //! before the proposer hears of it. No type of the consensus library leaves this room, and nothing it would serialize by
 //! itself is ever written: log records, votes, memberships and messages have encodings of our own.
 
+// This crate runs in the simulation; see clippy.toml.
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+
 use engine::{LogId, Proposal, ServerNode, StoredMembership, TypeConfig, term_of};
 use futures::future::BoxFuture;
 use log::LogStore;
@@ -20,8 +23,9 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tribune_state::{Command, Outcome, Store};
 use tribune_telemetry::metrics;
 use tribune_types::{Error, Index};
@@ -39,11 +43,11 @@ pub mod fuzzing;
 mod log;
 mod machine;
 mod membership;
+mod memory_disk;
 mod net;
 mod proposals;
 mod recovery;
 mod restores;
-mod runtime;
 mod samples;
 mod serve;
 mod snapshots;
@@ -54,6 +58,7 @@ mod start;
 mod tests;
 
 pub use error::RaftError;
+pub use memory_disk::MemoryDisk;
 pub use net::{LentArchive, Transport};
 
 /// When snapshots are taken and what stays of the log; it may change while the server runs.
@@ -78,6 +83,8 @@ impl Default for SnapshotRules {
 pub struct RaftConfig {
     /// Data directory of the agent; raft uses `raft/` in it. `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
+    /// Storage that is used when there is no data directory.
+    pub memory: MemoryDisk,
     /// Node id, a UUID.
     pub node_id: String,
     /// `ip:port` of the server port.
@@ -96,6 +103,7 @@ impl Default for RaftConfig {
     fn default() -> Self {
         RaftConfig {
             data_dir: None,
+            memory: MemoryDisk::default(),
             node_id: String::new(),
             address: String::new(),
             multiplier: 5,
@@ -163,6 +171,7 @@ struct Inner {
     /// One snapshot at a time.
     snapshotting: tokio::sync::Mutex<()>,
     leadership: watch::Sender<bool>,
+    cluster_id: watch::Sender<Option<Uuid>>,
     /// Id of the leader as far as it is known.
     elected: watch::Sender<Option<String>>,
     /// A leader speaks again after nobody was known to lead.
@@ -276,6 +285,11 @@ impl Raft {
     /// Node id of this server.
     pub fn id(&self) -> String {
         self.0.id.to_string()
+    }
+
+    /// Returns the ID of the cluster that this server belongs to, or `None` until it has stored one.
+    pub fn cluster_id(&self) -> watch::Receiver<Option<Uuid>> {
+        self.0.cluster_id.subscribe()
     }
 
     /// This server leads, and has been confirmed by a quorum lately.
@@ -509,7 +523,7 @@ impl Raft {
                 tracing::error!(target: "agent.server.raft", %error, "raft did not stop cleanly");
             }
             let log = self.0.log.clone();
-            if let Err(error) = tokio::task::spawn_blocking(move || log.close()).await {
+            if let Err(error) = tribune_env::spawn_blocking(move || log.close()).await {
                 tracing::error!(target: "agent.server.raft", %error, "the raft log did not close cleanly");
             }
         })

@@ -12,7 +12,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tribune_state::{Command, DecodeError, Outcome, Store};
-use tribune_tasks::call_relief;
 use tribune_types::{Index, KvOp};
 
 /// Entries applied under one publish at most.
@@ -116,22 +115,23 @@ impl Machine {
     }
 
     /// Applies the commands collected so far and answers their proposers.
-    async fn flush(&self, batch: &mut Batch) {
+    async fn flush(&self, batch: &mut Batch) -> io::Result<()> {
         if batch.commands.is_empty() {
-            return;
+            return Ok(());
         }
-        if !batch.is_brief() {
-            call_relief().await;
-        }
-        let outcomes = self.store.apply(&batch.commands);
-        debug_assert_eq!(outcomes.len(), batch.commands.len(), "one outcome for each command");
-        batch.commands.clear();
+        let brief = batch.is_brief();
+        let (store, commands) = (self.store.clone(), std::mem::take(&mut batch.commands));
+        let apply = move || store.apply(&commands);
+        // A long batch on a runtime thread could delay heartbeats.
+        let outcomes = if brief { apply() } else { tribune_env::spawn_blocking(apply).await? };
+        debug_assert_eq!(outcomes.len(), batch.responders.len(), "one outcome for each command");
         self.report();
         for (responder, outcome) in batch.responders.drain(..).zip(outcomes) {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
         }
+        Ok(())
     }
 
     /// Replaces the state by the archive that an entry holds or names.
@@ -148,7 +148,7 @@ impl Machine {
                     let restores = self.restores.clone();
                     // what one server refuses all must refuse: a damaged file is no reason
                     if !matches!(outcome, Outcome::Error(_))
-                        || tokio::task::spawn_blocking(move || restores.check(&id))
+                        || tribune_env::spawn_blocking(move || restores.check(&id))
                             .await
                             .map_err(io::Error::other)??
                     {
@@ -157,7 +157,7 @@ impl Machine {
                 }
                 Obtained::Newer(arrived) => {
                     let store = self.store.clone();
-                    let restored = tokio::task::spawn_blocking(move || -> io::Result<Position> {
+                    let restored = tribune_env::spawn_blocking(move || -> io::Result<Position> {
                         let mut state = State::open(arrived.received.open()?)?;
                         let at = Position::from_meta(state.meta()).map_err(io::Error::other)?;
                         read_ahead(&mut state, |state| store.restore(state)).map_err(io::Error::other)?;
@@ -199,7 +199,7 @@ impl Machine {
     /// Replaces the state by an archive. The index goes above that of the archive (`spec/snapshot.md` 5).
     async fn restore_from(&mut self, log_index: u64, archive: ArchiveBytes) -> Outcome {
         let store = self.store.clone();
-        let restored = tokio::task::spawn_blocking(move || {
+        let restored = tribune_env::spawn_blocking(move || {
             let archive = archive.open().map_err(|error| error.to_string())?;
             let mut state = State::open_own(archive).map_err(|error| error.to_string())?;
             let meta_index = state.meta().index;
@@ -285,7 +285,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let mut batch = Batch::default();
         while let Some(item) = entries.next().await {
             if batch.commands.len() == BATCH {
-                self.flush(&mut batch).await;
+                self.flush(&mut batch).await?;
             }
             let (Entry { log_id, payload }, responder) = item?;
             if self.passes_over(log_id, &payload) {
@@ -309,7 +309,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     continue;
                 }
                 Payload::Normal(proposal) => {
-                    self.flush(&mut batch).await;
+                    self.flush(&mut batch).await?;
                     let outcome = self.restore(log_id, proposal).await?;
                     self.applied = Some(log_id);
                     self.report();
@@ -324,15 +324,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 Payload::Blank => {}
             }
             // proposers of earlier commands hear first
-            self.flush(&mut batch).await;
+            self.flush(&mut batch).await?;
             self.applied = Some(log_id);
             self.report();
             if let Some(responder) = responder {
                 responder.send(Outcome::Done);
             }
         }
-        self.flush(&mut batch).await;
-        Ok(())
+        self.flush(&mut batch).await
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -344,7 +343,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let store = self.store.clone();
         let at = Position::from_meta(&snapshot.meta).map_err(io::Error::other)?;
         let name = snapshot.describe();
-        tokio::task::spawn_blocking(move || {
+        tribune_env::spawn_blocking(move || {
             let mut state = State::open(snapshot.open()?)?;
             read_ahead(&mut state, |state| store.restore(state)).map_err(io::Error::other)
         })
@@ -383,7 +382,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         }
         let snapshots = self.snapshots.clone();
         let view = self.view.take().ok_or_else(|| io::Error::other("nothing new to snapshot"))?;
-        let written = tokio::task::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)?;
+        let written = tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)?;
         match (written, self.snapshots.newest()) {
             (Ok(stored), _) => to_snapshot(stored),
             // an older one serves as well; failing here would stop the server

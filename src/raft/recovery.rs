@@ -109,7 +109,7 @@ async fn rewrite(opened: &mut Opened, membership: Membership) -> Result<(), io::
     view.at.membership = StoredMembership::new(Some(view.at.applied), membership);
     opened.machine.set_membership(view.at.membership.clone());
     let snapshots = opened.snapshots.clone();
-    tokio::task::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)??;
+    tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)??;
     opened.log.purge(last).await?;
     opened.log.synced().await
 }

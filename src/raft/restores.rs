@@ -11,7 +11,7 @@ use super::error::RaftError;
 use super::log::disk::create_dir;
 use super::snapshots::{ArchiveBytes, Receiving, list, remove_unfinished};
 use super::{MetricsReceiver, Peer, Transport};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,15 +21,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 /// Ending of a complete archive.
 const ENDING: &str = "archive";
-/// Bytes read at once.
-const CHUNK: usize = 256 << 10;
-/// Chunks that wait for the disk.
-const QUEUE: usize = 8;
+/// Bytes written at once; a divisor of [`SYNC_EVERY`].
+const CHUNK: usize = 1 << 20;
 /// Bytes after which the disk is waited for: a gigabyte that is synced at once keeps the syncs of the log waiting.
 const SYNC_EVERY: u64 = 16 << 20;
 /// Longest pause in an archive that is being received.
@@ -67,13 +65,16 @@ impl ArchiveId {
 }
 
 /// An archive that is here, and who may need it.
-struct Held {
+pub(crate) struct Held {
     place: ArchiveBytes,
     /// An entry that this term's leader has not written yet may refer to it; 0 when its entry was applied.
     term: u64,
     /// Last entry that is known to refer to it; 0 for none.
     entry: u64,
 }
+
+/// The archives that a server has stored.
+pub(crate) type HeldArchives = Arc<Mutex<HashMap<ArchiveId, Held>>>;
 
 /// The way to the other servers.
 pub(crate) struct Others {
@@ -110,7 +111,7 @@ pub(crate) enum Obtained {
 /// The archives of restores on this server.
 pub(crate) struct Restores {
     dir: Option<PathBuf>,
-    held: Mutex<HashMap<ArchiveId, Held>>,
+    held: HeldArchives,
     /// One archive is received at a time.
     fetching: tokio::sync::Mutex<()>,
     others: OnceLock<Others>,
@@ -122,21 +123,37 @@ pub(crate) struct Arrived {
     pub received: Receiving,
 }
 
+/// Reads [`CHUNK`] bytes, or fewer at the end of the archive.
+async fn read_chunk(archive: &mut (dyn AsyncRead + Send + Unpin)) -> io::Result<Vec<u8>> {
+    let mut chunk = Vec::with_capacity(CHUNK);
+    let mut rest = archive.take(CHUNK as u64);
+    while rest.limit() > 0 {
+        let read = tokio::time::timeout(NO_PROGRESS, rest.read_buf(&mut chunk));
+        if read.await.map_err(|_| ErrorKind::TimedOut)?? == 0 {
+            break;
+        }
+    }
+    Ok(chunk)
+}
+
 impl Restores {
-    /// Archives in `dir`, or in memory. What was being received when the server stopped is removed.
-    pub fn open(dir: Option<PathBuf>) -> Result<Restores, RaftError> {
+    /// Stores archives in `dir`, and removes those that were being received when the server stopped.
+    pub fn open(dir: PathBuf) -> Result<Restores, RaftError> {
+        create_dir(&dir)?;
+        remove_unfinished(&dir)?;
         let mut held = HashMap::new();
-        if let Some(dir) = &dir {
-            create_dir(dir)?;
-            remove_unfinished(dir)?;
-            for path in list(dir, ENDING)? {
-                let stem = path.file_stem().and_then(|stem| stem.to_str());
-                if let Some((id, term, entry)) = stem.and_then(parse_name) {
-                    held.insert(id, Held { place: ArchiveBytes::File(path), term, entry });
-                }
+        for path in list(&dir, ENDING)? {
+            let stem = path.file_stem().and_then(|stem| stem.to_str());
+            if let Some((id, term, entry)) = stem.and_then(parse_name) {
+                held.insert(id, Held { place: ArchiveBytes::File(path), term, entry });
             }
         }
-        Ok(Restores { dir, held: Mutex::new(held), fetching: tokio::sync::Mutex::default(), others: OnceLock::new() })
+        Ok(Restores { dir: Some(dir), ..Restores::in_memory(Arc::new(Mutex::new(held))) })
+    }
+
+    /// Stores archives in `held`, which may have some from an earlier run.
+    pub fn in_memory(held: HeldArchives) -> Restores {
+        Restores { dir: None, held, fetching: tokio::sync::Mutex::default(), others: OnceLock::new() }
     }
 
     /// Says how the others are reached, as soon as the consensus runs.
@@ -154,36 +171,26 @@ impl Restores {
         self.held.lock().get(id).map(|held| held.place.clone())
     }
 
-    /// Receives an archive to its end and brings it to the disk, on a thread that may wait for it.
+    /// Receives an archive to its end and writes it to disk, one chunk at a time.
     pub async fn receive(&self, archive: &mut (dyn AsyncRead + Send + Unpin)) -> io::Result<Arrived> {
         let mut received = Receiving::new(self.dir.as_deref(), "received")?;
-        let (chunks, mut coming) = mpsc::channel::<Bytes>(QUEUE);
-        let storing = tokio::task::spawn_blocking(move || -> io::Result<Arrived> {
-            let (mut sum, mut size, mut unsynced) = (Sum::default(), 0, 0);
-            while let Some(chunk) = coming.blocking_recv() {
+        let (mut sum, mut size) = (Sum::default(), 0);
+        loop {
+            let chunk = read_chunk(archive).await?;
+            if chunk.is_empty() {
+                return Ok(Arrived { id: ArchiveId { hash: sum.finish(), size }, received });
+            }
+            size += chunk.len() as u64;
+            let storing = tribune_env::spawn_blocking(move || {
                 sum.update(&chunk);
                 received.write_all(&chunk)?;
-                (size, unsynced) = (size + chunk.len() as u64, unsynced + chunk.len() as u64);
-                if unsynced >= SYNC_EVERY {
+                if size % SYNC_EVERY == 0 {
                     received.sync()?;
-                    unsynced = 0;
                 }
-            }
-            Ok(Arrived { id: ArchiveId { hash: sum.finish(), size }, received })
-        });
-        let read = async {
-            loop {
-                let mut chunk = BytesMut::with_capacity(CHUNK);
-                let read = tokio::time::timeout(NO_PROGRESS, archive.read_buf(&mut chunk));
-                if read.await.map_err(|_| ErrorKind::TimedOut)?? == 0 || chunks.send(chunk.freeze()).await.is_err() {
-                    return Ok(());
-                }
-            }
-        };
-        let read: io::Result<()> = read.await;
-        drop(chunks);
-        let arrived = storing.await.map_err(io::Error::other)??;
-        read.map(|()| arrived)
+                io::Result::Ok((sum, received))
+            });
+            (sum, received) = storing.await.map_err(io::Error::other)??;
+        }
     }
 
     /// Keeps an archive that an entry of this term will refer to, or that this entry refers to; 0 for none. On disk when it
@@ -230,7 +237,7 @@ impl Restores {
         match self.fetch(others, from, &id, u64::MAX).await? {
             Fetched::Archive(arrived) => {
                 let restores = self.clone();
-                tokio::task::spawn_blocking(move || restores.keep(arrived, term, 0))
+                tribune_env::spawn_blocking(move || restores.keep(arrived, term, 0))
                     .await
                     .map_err(io::Error::other)??;
                 Ok(())
@@ -277,7 +284,7 @@ impl Restores {
                     let kept = match fetched {
                         Ok(Fetched::Archive(arrived)) => {
                             let restores = self.clone();
-                            let keeping = tokio::task::spawn_blocking(move || restores.keep(arrived, 0, entry));
+                            let keeping = tribune_env::spawn_blocking(move || restores.keep(arrived, 0, entry));
                             keeping.await.map_err(io::Error::other)?
                         }
                         Ok(Fetched::Newer(arrived)) => return Ok(Obtained::Newer(arrived)),
@@ -424,7 +431,7 @@ mod tests {
     #[tokio::test]
     async fn archives_stay_for_as_long_as_an_entry_may_need_them() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || Arc::new(Restores::open(Some(dir.path().to_owned())).unwrap());
+        let open = || Arc::new(Restores::open(dir.path().to_owned()).unwrap());
         let restores = open();
         let (first, second) = (kept(&restores, b"first", 3).await, kept(&restores, b"second", 3).await);
         restores.release(100, Some(log_id(3, 200)));
@@ -444,7 +451,7 @@ mod tests {
     #[tokio::test]
     async fn a_damaged_archive_is_noticed_and_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let restores = Restores::open(Some(dir.path().to_owned())).unwrap();
+        let restores = Restores::open(dir.path().to_owned()).unwrap();
         let id = kept(&restores, b"whole", 1).await;
         assert!(restores.check(&id).unwrap());
         let Some(ArchiveBytes::File(path)) = restores.get(&id) else { panic!("it is in a file") };

@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use openraft::raft::AppendEntriesResponse;
 use std::fs::File;
 use std::io::Write;
-use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::Instant;
 use tribune_types::Error;
 
 impl Raft {
@@ -64,7 +64,7 @@ impl Raft {
     pub fn lend_archive(&self, request: Bytes) -> BoxFuture<'_, (Bytes, Option<File>)> {
         Box::pin(async move {
             let raft = self.clone();
-            let found = tokio::task::spawn_blocking(move || {
+            let found = tribune_env::spawn_blocking(move || {
                 let (id, entry) = restores::decode_wanted(&request)?;
                 if let Some(archive) = raft.0.restores.get(&id) {
                     return Some((THE_ARCHIVE, archive.file().ok()?));
@@ -116,7 +116,7 @@ impl Raft {
             self.heard();
         }
         let snapshots = self.0.snapshots.clone();
-        let stored: StoredSnapshot = tokio::task::spawn_blocking(move || snapshots.finish(received))
+        let stored: StoredSnapshot = tribune_env::spawn_blocking(move || snapshots.finish(received))
             .await
             .map_err(|error| Error::new(error.to_string()))??;
         let at = Position::from_meta(&stored.meta).map_err(Error::new)?;

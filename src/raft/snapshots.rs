@@ -11,7 +11,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 use uuid::Uuid;
 
 /// Snapshots that stay on disk.
@@ -45,7 +46,7 @@ impl Position {
     /// The metadata of an archive of this state. Its size is known when it is written.
     pub fn to_meta(&self) -> Meta {
         let term = term_of(&self.applied);
-        let millis = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
+        let millis = tribune_env::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
         let membership = self.membership.membership();
         let voters: BTreeSet<Uuid> = membership.voter_ids().collect();
         let servers: Vec<Server> = membership
@@ -198,7 +199,7 @@ impl StoredSnapshot {
 
 /// A file without a name in `dir`: it is gone when it is closed.
 fn unnamed_file(dir: &Path) -> io::Result<File> {
-    let path = dir.join(format!("tribune-{}.{TEMPORARY}", Uuid::new_v4()));
+    let path = dir.join(format!("tribune-{}-{}.{TEMPORARY}", std::process::id(), tribune_env::uuid()));
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
     fs::remove_file(&path)?;
     Ok(file)
@@ -208,17 +209,20 @@ fn unnamed_file(dir: &Path) -> io::Result<File> {
 pub(crate) struct Snapshots {
     dir: Option<PathBuf>,
     /// Oldest first.
-    kept: Mutex<Vec<StoredSnapshot>>,
+    kept: Arc<Mutex<Vec<StoredSnapshot>>>,
 }
 
 impl Snapshots {
-    /// Snapshots in `dir`, or in memory. What was being written when the server stopped is removed.
-    pub fn open(dir: Option<PathBuf>) -> Result<Snapshots, RaftError> {
-        if let Some(dir) = &dir {
-            create_dir(dir)?;
-            remove_unfinished(dir)?;
-        }
-        Ok(Snapshots { dir, kept: Mutex::default() })
+    /// Stores snapshots in `dir`, and removes those that were being written when the server stopped.
+    pub fn open(dir: PathBuf) -> Result<Snapshots, RaftError> {
+        create_dir(&dir)?;
+        remove_unfinished(&dir)?;
+        Ok(Snapshots { dir: Some(dir), kept: Arc::default() })
+    }
+
+    /// Stores snapshots in `kept`, which may have one from an earlier run.
+    pub fn in_memory(kept: Arc<Mutex<Vec<StoredSnapshot>>>) -> Snapshots {
+        Snapshots { dir: None, kept }
     }
 
     /// Goes through the snapshots on disk, newest first, until `restore` accepts one. A damaged one is reported and put
@@ -227,7 +231,11 @@ impl Snapshots {
         &self,
         restore: impl Fn(&StoredSnapshot) -> Result<(), String>,
     ) -> Result<Option<StoredSnapshot>, RaftError> {
-        let Some(dir) = &self.dir else { return Ok(None) };
+        let Some(dir) = &self.dir else {
+            let newest = self.newest();
+            newest.iter().try_for_each(restore).map_err(RaftError::Engine)?;
+            return Ok(newest);
+        };
         let mut found: Vec<(u64, u64, u128, PathBuf)> = list(dir, ENDING)?
             .into_iter()
             .filter_map(|path| {
@@ -404,7 +412,7 @@ pub(crate) struct Incoming {
 
 impl Incoming {
     fn new(dir: &Path, id: &str) -> io::Result<Incoming> {
-        let path = dir.join(format!("{id}-{}.{TEMPORARY}", Uuid::new_v4().simple()));
+        let path = dir.join(format!("{id}-{}.{TEMPORARY}", tribune_env::uuid().simple()));
         let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
         Ok(Incoming { file, path, named: false })
     }

@@ -36,7 +36,7 @@ impl Raft {
             return Err(Error::no_leader());
         }
         let (term, restores) = (self.term(), self.0.restores.clone());
-        let kept = tokio::task::spawn_blocking(move || restores.keep(arrived, term, 0));
+        let kept = tribune_env::spawn_blocking(move || restores.keep(arrived, term, 0));
         let id = kept.await.map_err(|error| Error::new(error.to_string()))?.map_err(failed)?;
         if let Err(error) = self.spread(id, term).await {
             self.0.restores.forget(&id);
@@ -102,7 +102,7 @@ impl Raft {
 
 /// The archive, if it holds what its sums say.
 async fn verified(arrived: Arrived) -> Result<Arrived, Error> {
-    let verifying = tokio::task::spawn_blocking(move || match arrived.received.open().map(archive::verify) {
+    let verifying = tribune_env::spawn_blocking(move || match arrived.received.open().map(archive::verify) {
         Ok(Ok(_)) => Ok(arrived),
         Ok(Err(error @ (archive::ArchiveError::Version(_) | archive::ArchiveError::Size { .. }))) => {
             Err(Error::new(error.to_string()).prefixed(RESTORE_ERROR))

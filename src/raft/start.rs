@@ -1,30 +1,28 @@
 //! Opens what is on disk, brings the store to it, and starts the consensus library.
 
 use super::archive::{self, State, read_ahead};
+use super::engine::Runtime;
 use super::engine::{Entry, LogId, Payload, ProposalKind, ServerNode, StoredMembership};
 use super::log::CACHE_BYTES;
 use super::log::LogStore;
-use super::log::backend::{LogBackend, MemoryLog, Recovered};
+use super::log::backend::{LogBackend, Recovered};
 use super::log::disk::{DiskLog, create_dir};
 use super::machine::{Machine, Progress};
 use super::net::{Network, Transport};
 use super::restores::{ArchiveId, Others, Restores};
 use super::snapshots::{Position, Snapshots};
-use super::{
-    Inner, Raft, RaftConfig, RaftError, clock, confirmations, duties, only_voter, proposals, recovery, runtime,
-};
-use futures::FutureExt;
+use super::{Inner, Raft, RaftConfig, RaftError, clock, confirmations, duties, only_voter, proposals, recovery};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, RaftLogReader, SnapshotPolicy};
 use parking_lot::Mutex;
+use rand::RngExt;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tribune_state::Store;
-use tribune_tasks::together;
 use uuid::Uuid;
 
 /// Heartbeat at every multiplier: autopilot calls a server healthy whose last contact is less than 200 ms ago.
@@ -100,14 +98,19 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         create_dir(dir)?;
     }
     let (backend, found): (Box<dyn LogBackend>, Recovered) = match &dir {
-        None => (Box::new(MemoryLog::default()), Recovered::default()),
+        None => (Box::new(config.memory.log.clone()), config.memory.log.recover()),
         Some(dir) => {
             let (log, found) = DiskLog::open(&dir.join("log"), CACHE_BYTES)?;
             (Box::new(log), found)
         }
     };
-    let snapshots = Arc::new(Snapshots::open(dir.as_ref().map(|dir| dir.join("snapshots")))?);
-    let restores = Arc::new(Restores::open(dir.as_ref().map(|dir| dir.join("restores")))?);
+    let (snapshots, restores) = match &dir {
+        None => {
+            (Snapshots::in_memory(config.memory.snapshots.clone()), Restores::in_memory(config.memory.restores.clone()))
+        }
+        Some(dir) => (Snapshots::open(dir.join("snapshots"))?, Restores::open(dir.join("restores"))?),
+    };
+    let (snapshots, restores) = (Arc::new(snapshots), Arc::new(restores));
     let newest = snapshots.recover(|snapshot| {
         let mut state = snapshot
             .open()
@@ -204,7 +207,7 @@ pub(crate) async fn start(
     let engine_config = Arc::new(config.engine()?);
     let opening = {
         let (config, store) = (config.clone(), store.clone());
-        tokio::task::spawn_blocking(move || open(&config, &store))
+        tribune_env::spawn_blocking(move || open(&config, &store))
     };
     let mut opened = opening.await.map_err(|error| RaftError::Engine(error.to_string()))??;
     if let Some(dir) = &config.data_dir {
@@ -214,9 +217,9 @@ pub(crate) async fn start(
     let Opened { log, snapshots, machine, restores, progress } = opened;
     let prepared = machine.prepared();
     let refused = |error: &dyn std::fmt::Display| RaftError::Engine(format!("raft could not start: {error}"));
-    let engine = openraft::Raft::build(id, engine_config, Network(transport.clone()), log.clone(), machine)
-        .await
-        .map_err(|error| refused(&error))?;
+    let starting = openraft::Raft::new(id, engine_config, Network(transport.clone()), log.clone(), machine);
+    let seed = tribune_env::rng().random();
+    let engine = Runtime::scope(seed, starting).await.map_err(|error| refused(&error))?;
     let stop = watch::Sender::new(false);
     restores.connect(Others { transport: transport.clone(), metrics: engine.metrics(), id, stop: stop.subscribe() });
     let (proposals, proposed) = mpsc::unbounded_channel();
@@ -233,6 +236,7 @@ pub(crate) async fn start(
         prepared,
         snapshotting: tokio::sync::Mutex::new(()),
         leadership: watch::Sender::new(false),
+        cluster_id: watch::Sender::new(None),
         elected: watch::Sender::new(None),
         spoken: tokio::sync::Notify::new(),
         given_up: 0.into(),
@@ -246,13 +250,9 @@ pub(crate) async fn start(
         snapshot_rules: watch::Sender::new(config.snapshots),
         config,
     }));
-    let mut tasks = vec![
-        clock::run(raft.clone()).boxed(),
-        proposals::run(raft.clone(), proposed).boxed(),
-        confirmations::run(raft.clone(), unconfirmed).boxed(),
-    ];
-    tasks.extend(runtime::start(&raft.0.engine));
-    tokio::spawn(together(tasks).map_err(|error| refused(&error))?);
+    tokio::spawn(clock::run(raft.clone()));
+    tokio::spawn(proposals::run(raft.clone(), proposed));
+    tokio::spawn(confirmations::run(raft.clone(), unconfirmed));
     duties::start(&raft);
     let initialized = raft.0.engine.is_initialized().await.map_err(|error| refused(&error))?;
     if !initialized && raft.0.config.bootstrap {

@@ -166,26 +166,6 @@ impl Cluster {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_consensus_goes_on_while_the_state_machine_keeps_its_thread() {
-    let (raft, _) = alone(None).await;
-    let ((began, beginning), (release, released)) = (tokio::sync::oneshot::channel(), std::sync::mpsc::channel());
-    let kept = raft.0.engine.with_state_machine(move |_| {
-        Box::pin(async move {
-            tribune_tasks::call_relief().await;
-            began.send(()).unwrap();
-            released.recv_timeout(LIMIT)
-        })
-    });
-    let meanwhile = async {
-        beginning.await.unwrap();
-        assert!(raft.responds().await);
-        release.send(()).expect("it is still kept");
-    };
-    assert_eq!(tokio::join!(kept, meanwhile).0.unwrap(), Ok(()));
-    raft.shutdown().await;
-}
-
 #[tokio::test]
 async fn a_lone_server_leads_at_once_and_indexes_begin_at_one() {
     let (raft, store) = alone(None).await;

@@ -1,6 +1,7 @@
 //! A bucket of tokens: how often something may happen.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// What may still happen now.
 #[derive(Debug)]

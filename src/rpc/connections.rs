@@ -19,9 +19,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
+use tribune_env::net::TcpStream;
 
 /// Longest body of an answer.
 const REPLY_LIMIT: usize = 1 << 30;
@@ -401,11 +401,8 @@ pub(super) fn dial<'a>(
         let to = destination.address;
         let from = settings.source.map_or("<nil>".to_owned(), |source| SocketAddr::new(source, 0).to_string());
         let connect = async {
-            let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-            if let Some(source) = settings.source.filter(|source| source.is_ipv4() == to.is_ipv4()) {
-                socket.bind(SocketAddr::new(source, 0))?;
-            }
-            let stream = socket.connect(to).await?;
+            let source = settings.source.filter(|source| source.is_ipv4() == to.is_ipv4());
+            let stream = TcpStream::connect(to, source).await?;
             prepare(&stream);
             settings.security.dialed(stream, to, destination.datacenter.as_deref().unwrap_or_default()).await
         };

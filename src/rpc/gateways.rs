@@ -9,9 +9,9 @@ use rand::seq::SliceRandom;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
+use tribune_env::net::TcpStream;
 use tribune_tls::{Configurator, native_protocol};
 use tribune_types::Error;
 
@@ -82,10 +82,10 @@ impl Gateways {
         let mut known = self.known.lock();
         known.failed.retain(|_, at| at.elapsed() < AVOIDED);
         let mut ways = known.stated.own.clone();
-        ways.shuffle(&mut rand::rng());
+        ways.shuffle(&mut tribune_env::rng());
         if datacenter == self.primary_datacenter && self.datacenter != self.primary_datacenter {
             let mut direct: Vec<&String> = known.stated.primary.iter().chain(&known.configured).collect();
-            direct.shuffle(&mut rand::rng());
+            direct.shuffle(&mut tribune_env::rng());
             for way in direct {
                 if !ways.contains(way) {
                     ways.push(way.clone());
@@ -117,7 +117,7 @@ impl Gateways {
                 };
                 let expected = name.to_str().into_owned();
                 let connect = async {
-                    let stream = TcpStream::connect(gateway.as_str()).await?;
+                    let stream = TcpStream::connect_host(gateway.as_str()).await?;
                     prepare(&stream);
                     TlsConnector::from(config).connect(name, stream).await
                 };

@@ -5,6 +5,9 @@
 //! multiplexed session per server, [`Servers`] chooses a server and repeats a call where that is safe, [`RaftLinks`] carries
 //! the consensus between servers. What TLS does to a connection stands behind [`Security`].
 
+// This crate runs in the simulation; see clippy.toml.
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod auto_config;
 mod bucket;
 mod budget;

@@ -5,17 +5,16 @@ use super::security::{Accepted, AnyStream, Plain, Security, Trust};
 use super::service::Service;
 use super::{links, serve, snapshot, subscribe};
 use futures::future::BoxFuture;
-use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tribune_env::net::{TcpListener, TcpStream};
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Counter;
 use tribune_types::address_slots::AddressSlots;
@@ -78,7 +77,7 @@ pub struct Port {
 /// The address cannot be bound.
 pub fn listen(address: SocketAddr, limits: PortLimits) -> BoxFuture<'static, io::Result<Port>> {
     Box::pin(async move {
-        let listener = TcpListener::bind(address).await?;
+        let listener = TcpListener::bind(address)?;
         let max_conns_per_client = Arc::new(AtomicUsize::new(limits.max_conns_per_client));
         Ok(Port { listener, limits, max_conns_per_client, security: Arc::new(Plain) })
     })
@@ -222,7 +221,6 @@ async fn handshake(
 
 /// No delay, and probes that notice a dead peer.
 pub(super) fn prepare(stream: &TcpStream) {
-    let keepalive = TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(PROBE_AFTER);
     let _ = stream.set_nodelay(true);
-    let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
+    let _ = stream.set_keepalive(PROBE_AFTER);
 }

@@ -12,9 +12,9 @@ use rand::seq::SliceRandom;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tribune_telemetry::metrics::{self, Counter};
 use tribune_types::cluster::Empty;
 use tribune_types::requests::Request;
@@ -126,7 +126,7 @@ impl Retry {
         }
         let most = (self.hold / 16).saturating_mul(1 << self.attempt.min(16)).min(LONGEST_PAUSE).max(self.previous);
         self.attempt += 1;
-        self.previous = rand::rng().random_range(self.previous..=most);
+        self.previous = tribune_env::rng().random_range(self.previous..=most);
         sleep(self.previous.min(left)).await;
         true
     }
@@ -164,7 +164,7 @@ impl Servers {
             Some(known) if **known == server => return,
             Some(known) => *known = Arc::new(server),
             None => {
-                let at = rand::rng().random_range(0..=list.len());
+                let at = tribune_env::rng().random_range(0..=list.len());
                 list.insert(at, Arc::new(server));
             }
         }
@@ -231,7 +231,7 @@ impl Servers {
             if order.is_empty() {
                 return;
             }
-            order.shuffle(&mut rand::rng());
+            order.shuffle(&mut tribune_env::rng());
             let patience = self.settings().timeout;
             let mut answering = None;
             for (at, server) in order.iter().enumerate() {
@@ -268,7 +268,7 @@ impl Servers {
     pub async fn keep_balanced(&self, connections: &Connections, nodes: impl Fn() -> usize) {
         loop {
             let scaled = REBALANCE_PER_NODE * nodes() as u32 / self.len().max(1) as u32;
-            let spread = rand::rng().random_range(Duration::ZERO..REBALANCE_SPREAD);
+            let spread = tribune_env::rng().random_range(Duration::ZERO..REBALANCE_SPREAD);
             sleep((REBALANCE + spread).max(scaled)).await;
             self.rebalance(connections).await;
         }

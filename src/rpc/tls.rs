@@ -12,9 +12,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tribune_env::net::TcpStream;
 use tribune_telemetry::metrics::Counter;
 use tribune_tls::{Configurator, GOSSIP_PACKETS, GOSSIP_STREAM, native_kind, text};
 

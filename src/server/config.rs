@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_acl::AclSettings;
 use tribune_mesh::ConfigEntry;
-use tribune_raft::SnapshotRules;
+use tribune_raft::{MemoryDisk, SnapshotRules};
 use tribune_rpc::ConnectionSettings;
 use tribune_tls::Configurator;
 use tribune_types::operator::AutopilotConfig;
@@ -39,6 +39,8 @@ pub struct ServerConfig {
     pub address: SocketAddr,
     /// Where raft keeps its files (`<data_dir>/raft`); none keeps everything in memory.
     pub data_dir: Option<PathBuf>,
+    /// Storage that Raft uses when there is no data directory.
+    pub memory: MemoryDisk,
     /// Timings and interval of `-dev`.
     pub dev: bool,
     /// Elect itself when there is no raft state.
@@ -130,6 +132,7 @@ impl ServerConfig {
             node_id: node_id.into(),
             address,
             data_dir: None,
+            memory: MemoryDisk::default(),
             dev: false,
             bootstrap: false,
             bootstrap_expect: 0,

@@ -4,6 +4,9 @@
 //! that reads the state and can block implements [`ReadEndpoint`] and gets everything else (consistency, blocking,
 //! shared evaluation) from here. This room knows nothing of HTTP, DNS or sockets.
 
+// This crate runs in the simulation; see clippy.toml.
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod acl;
 mod ca;
 pub mod config;
@@ -46,9 +49,10 @@ use routing::directory::Directory;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use tribune_raft::{Raft, RaftConfig};
 use tribune_rpc::{Connections, Port, RaftLinks};
 use tribune_state::{Command, Outcome, Store};
@@ -308,6 +312,7 @@ fn nanos(duration: Duration) -> u64 {
 fn raft_config(config: &ServerConfig) -> RaftConfig {
     RaftConfig {
         data_dir: config.data_dir.clone(),
+        memory: config.memory.clone(),
         node_id: config.node_id.clone(),
         address: config.address.to_string(),
         multiplier: config.raft_multiplier,

@@ -1,7 +1,8 @@
 //! Lock delays: a clock of each server's own, never in the log or in snapshots (`spec/semantics.md` 6.4).
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tribune_types::GoDuration;
 
 /// Longest delay, whatever a session asks for.

@@ -89,7 +89,7 @@ pub struct Timestamp(DateTime<Utc>);
 impl Timestamp {
     /// This moment by the system's clock.
     pub fn now() -> Timestamp {
-        Timestamp(Utc::now())
+        Timestamp(tribune_env::now().into())
     }
 
     /// Seconds since 1970; the nearest instant that has four digits of a year when it would lie beyond.

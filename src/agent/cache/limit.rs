@@ -42,14 +42,14 @@ impl Turns {
     /// As many as may be fetched at once.
     pub fn new(rate: Arc<Rate>) -> Turns {
         let (_, burst) = rate.get();
-        Turns { rate, bucket: Bucket::full(burst, Instant::now().into_std()) }
+        Turns { rate, bucket: Bucket::full(burst, Instant::now()) }
     }
 
     /// Waits until the next fetch may begin.
     pub async fn take(&mut self) {
         loop {
             let (per_second, burst) = self.rate.get();
-            if !per_second.is_finite() || self.bucket.pass(per_second, burst.max(1.0), Instant::now().into_std()) {
+            if !per_second.is_finite() || self.bucket.pass(per_second, burst.max(1.0), Instant::now()) {
                 return;
             }
             // a changed limit is seen soon

@@ -2,10 +2,11 @@
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
+use rand::RngExt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tribune_env::net::{TcpStream, lookup_host};
 
 /// Time for the question over TCP; what it misses, the resolver of the system finds.
 const TCP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,7 +70,7 @@ impl JoinAddress {
             return Ok(found.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect());
         }
         let unknown = || format!("lookup {}: no such host", self.host);
-        let found = tokio::net::lookup_host((self.host.as_str(), self.port)).await.map_err(|_| unknown())?;
+        let found = lookup_host(&format!("{}:{}", self.host, self.port)).await.map_err(|_| unknown())?;
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for address in found {
             if !addresses.contains(&address) {
@@ -105,11 +106,11 @@ fn name_server(config: &str) -> Option<SocketAddr> {
 async fn question(server: SocketAddr, host: &str) -> Option<Vec<IpAddr>> {
     let mut name = Name::from_ascii(host).ok()?;
     name.set_fqdn(true);
-    let mut message = Message::new(rand::random(), MessageType::Query, OpCode::Query);
+    let mut message = Message::new(tribune_env::rng().random(), MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(name, RecordType::ANY));
     let bytes = message.to_vec().ok()?;
-    let mut stream = TcpStream::connect(server).await.ok()?;
+    let mut stream = TcpStream::connect(server, None).await.ok()?;
     stream.write_u16(u16::try_from(bytes.len()).ok()?).await.ok()?;
     stream.write_all(&bytes).await.ok()?;
     let len = stream.read_u16().await.ok()?;

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
+use tribune_env::spawn_blocking;
 
 /// How long clocks may wait to be written together.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);

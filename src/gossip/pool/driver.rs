@@ -15,9 +15,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
+use tribune_env::net::UdpSocket;
 use tribune_types::error::{Error, Result, os_text};
 
 /// Commands that wait for the core.

@@ -2,6 +2,8 @@
 //!
 //! An append-only text file, one record per line, rewritten when it has grown too far.
 
+#![allow(clippy::disallowed_methods, reason = "a simulated server has no snapshot file")]
+
 use crate::serf::{Clocks, Event, Layer, Logger, Member};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

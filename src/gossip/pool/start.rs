@@ -12,14 +12,15 @@ use crate::keyring::Keyring;
 use crate::serf::{self, Layer, Logger, Serf, user_events};
 use crate::swim::{self, Swim};
 use arc_swap::ArcSwap;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
+use tribune_env::spawn_blocking;
 use tribune_types::error::{Error, Result};
 
 /// Time between two rounds of looking for the members of the last life, in probes.
@@ -45,9 +46,9 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
     let address = sockets::advertised(config.advertise, bound).map_err(Error::new)?;
     let start = Instant::now();
     let settings = serf_settings(&config, address);
-    let mut serf = Serf::new(settings, last.clocks, Duration::ZERO, rand::random()).map_err(Error::new)?;
+    let mut serf = Serf::new(settings, last.clocks, Duration::ZERO, tribune_env::rng().random()).map_err(Error::new)?;
     let swim_config = swim_config(&config, address, keyring.clone());
-    let swim = Swim::new(swim_config, Duration::ZERO, rand::random(), &mut serf);
+    let swim = Swim::new(swim_config, Duration::ZERO, tribune_env::rng().random(), &mut serf);
 
     let (commands_in, commands) = mpsc::channel(MAX_COMMANDS);
     let (jobs_in, jobs) = mpsc::channel(MAX_JOBS);
@@ -161,7 +162,7 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
     if known.is_empty() {
         return;
     }
-    known.shuffle(&mut rand::rng());
+    known.shuffle(&mut tribune_env::rng());
     let (shared, mut state) = (Arc::clone(shared), shared.state.subscribe());
     let pause = shared.config.timing.probe_interval * REJOIN_PROBES;
     let search = async move {

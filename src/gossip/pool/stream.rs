@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tribune_env::net::{TcpListener, TcpStream};
 use tribune_telemetry::limits;
 use tribune_types::address_slots::AddressSlots;
 use tribune_types::error::os_text;
@@ -175,12 +175,9 @@ impl Streams {
     /// Connects from the address that the pool is bound to, which is the one that others allow.
     async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
         let from = self.bound.ip();
-        if from.is_unspecified() || from.is_ipv4() != to.is_ipv4() || from.is_loopback() != to.ip().is_loopback() {
-            return TcpStream::connect(to).await;
-        }
-        let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.bind(SocketAddr::new(from, 0))?;
-        socket.connect(to).await
+        let usable =
+            !from.is_unspecified() && from.is_ipv4() == to.is_ipv4() && from.is_loopback() == to.ip().is_loopback();
+        TcpStream::connect(to, usable.then_some(from)).await
     }
 
     async fn exchange(

@@ -167,7 +167,7 @@ impl Swim {
     }
 
     fn merge_state(&mut self, now: Time, state: &PushPull, join: bool, d: &mut dyn Delegate) -> Result<(), String> {
-        let start = std::time::Instant::now();
+        let start = tokio::time::Instant::now();
         self.check_versions(state)?;
         if join {
             let nodes = state.members().map(|row| node_of(&row, &self.config, now)).collect::<Result<Vec<_>, _>>()?;

@@ -146,7 +146,7 @@ impl Swim {
 
     /// A round of gossip: tells a few members what is waiting to be told.
     pub(super) fn gossip(&mut self, now: Time, d: &mut dyn Delegate) {
-        let start = std::time::Instant::now();
+        let start = tokio::time::Instant::now();
         let (own, dead) = (self.name.clone(), self.config.timing.gossip_to_the_dead);
         let fits = |node: &super::Node| *node.name != *own && hears_gossip(node, now, dead);
         let drawn = self.members.draw(self.config.timing.gossip_nodes, &mut self.rng, fits);

@@ -49,7 +49,7 @@ impl Cipher {
     /// Appends a block of version 1 around `plain`, with a random nonce.
     pub fn seal(&self, plain: &[u8], associated: &[u8], out: &mut Vec<u8>) {
         let mut nonce = [0; NONCE];
-        rand::rng().fill_bytes(&mut nonce);
+        tribune_env::rng().fill_bytes(&mut nonce);
         self.seal_with(1, nonce, plain, associated, out);
     }
 

@@ -8,7 +8,7 @@ use super::threads::write_behind;
 use super::{Meta, Sum};
 use flate2::{Compression, GzBuilder};
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 /// Level of the compression: most of its effect for a fraction of the time.
 const LEVEL: u32 = 1;
@@ -19,7 +19,7 @@ pub fn write<W: Write + Seek + Send>(
     meta: &mut Meta,
     state: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<W> {
-    let modified = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let modified = tribune_env::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     meta.size = u64::MAX;
     let room = front(meta, modified, 0)?.0;
     out.seek(SeekFrom::Start(room.len() as u64))?;

@@ -1,12 +1,14 @@
 //! What the log needs of a store underneath, and the one in memory.
 
 use super::sizes::Sizes;
+use crate::codec;
 use crate::engine::{Entry, LogId, Vote};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A change of the stored log. Changes are made in order.
 #[derive(Debug)]
@@ -64,6 +66,11 @@ pub(crate) trait LogBackend: Send + 'static {
         u64::MAX
     }
 
+    /// Returns the maximum duration of a commit if this is a simulated disk, which never blocks.
+    fn simulated_latency(&self) -> Option<Duration> {
+        None
+    }
+
     /// For reading from other threads.
     fn source(&self) -> Arc<dyn LogSource>;
 
@@ -79,23 +86,68 @@ pub(crate) trait LogSource: Send + Sync + 'static {
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<Entry>>;
 }
 
-/// A log that lives as long as the process.
+/// A log that lives as long as any of its clones.
 #[derive(Clone, Default)]
-pub(crate) struct MemoryLog(Arc<Mutex<BTreeMap<u64, Entry>>>);
+pub(crate) struct MemoryLog {
+    stored: Arc<Mutex<Stored>>,
+    simulated_latency: Option<Duration>,
+}
+
+#[derive(Default)]
+struct Stored {
+    entries: BTreeMap<u64, Entry>,
+    vote: Option<Vote>,
+    committed: Option<LogId>,
+    purged: Option<LogId>,
+}
+
+impl MemoryLog {
+    /// Returns an empty log whose commits take up to `latency` of simulated time.
+    pub fn simulated(latency: Duration) -> MemoryLog {
+        MemoryLog { stored: Arc::default(), simulated_latency: Some(latency) }
+    }
+
+    /// Returns what was committed to this log so far.
+    pub fn recover(&self) -> Recovered {
+        let stored = self.stored.lock();
+        let mut sizes = Sizes::default();
+        for (index, entry) in &stored.entries {
+            sizes.push(*index, codec::disk_size(entry));
+        }
+        Recovered {
+            vote: stored.vote,
+            committed: stored.committed,
+            purged: stored.purged,
+            last: stored.entries.values().next_back().map(|entry| entry.log_id).or(stored.purged),
+            tail: stored.entries.values().cloned().collect(),
+            sizes,
+        }
+    }
+}
 
 impl LogBackend for MemoryLog {
-    fn commit(&mut self, changes: &[Change], _committed: Option<LogId>) -> io::Result<()> {
-        let mut entries = self.0.lock();
+    fn commit(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<()> {
+        let mut stored = self.stored.lock();
         for change in changes {
             match change {
-                Change::Append(new) => entries.extend(new.iter().map(|entry| (entry.log_id.index, entry.clone()))),
-                Change::Vote(_) => {}
-                Change::TruncateAfter(None) => entries.clear(),
-                Change::TruncateAfter(Some(last)) => drop(entries.split_off(&(last.index + 1))),
-                Change::Purge(upto) => *entries = entries.split_off(&(upto.index + 1)),
+                Change::Append(new) => {
+                    stored.entries.extend(new.iter().map(|entry| (entry.log_id.index, entry.clone())));
+                }
+                Change::Vote(vote) => stored.vote = Some(*vote),
+                Change::TruncateAfter(None) => stored.entries.clear(),
+                Change::TruncateAfter(Some(last)) => drop(stored.entries.split_off(&(last.index + 1))),
+                Change::Purge(upto) => {
+                    stored.entries = stored.entries.split_off(&(upto.index + 1));
+                    stored.purged = stored.purged.max(Some(*upto));
+                }
             }
         }
+        stored.committed = committed;
         Ok(())
+    }
+
+    fn simulated_latency(&self) -> Option<Duration> {
+        self.simulated_latency
     }
 
     fn source(&self) -> Arc<dyn LogSource> {
@@ -105,6 +157,6 @@ impl LogBackend for MemoryLog {
 
 impl LogSource for MemoryLog {
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
-        Ok(self.0.lock().range(from..to).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.stored.lock().entries.range(from..to).map(|(_, entry)| entry.clone()).collect())
     }
 }

@@ -8,6 +8,8 @@
 //! New entries are in the [`Journal`] alone. The database gets them in few large records: from another thread when the journal runs short, and before
 //! anything else is changed.
 
+#![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
+
 use super::backend::{Change, LogBackend, LogSource, Recovered};
 use super::journal::Journal;
 use super::mark::Mark;

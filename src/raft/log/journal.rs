@@ -9,6 +9,8 @@
 //!
 //! Whole blocks are written, past the page cache where the file system allows it: that is half of the work, and the disk is asked sooner.
 
+#![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
+
 use super::record::{Key, Record};
 use nix::libc::O_DIRECT;
 use std::fs::File;

@@ -8,6 +8,7 @@ use super::backend::{Change, LogBackend};
 use crate::engine::{Entry, LogId, TypeConfig, Vote};
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex};
+use rand::RngExt;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,11 +48,20 @@ struct Queue {
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
+    /// Replaces `wake` for a simulated disk.
+    wake_task: Notify,
     committed: Mutex<Option<LogId>>,
     refusal: watch::Sender<Option<String>>,
     pressed: Notify,
     /// Bytes of the entries that are still needed.
     left: AtomicU64,
+}
+
+impl Shared {
+    fn wake_writer(&self) {
+        self.wake.notify_one();
+        self.wake_task.notify_one();
+    }
 }
 
 /// Handle of the thread. Dropping it writes what is queued and ends the thread.
@@ -66,11 +76,17 @@ impl Writer {
         let shared = Arc::new(Shared {
             queue: Mutex::new(Queue { durable, ..Queue::default() }),
             wake: Condvar::new(),
+            wake_task: Notify::new(),
             committed: Mutex::new(committed),
             refusal: watch::Sender::new(None),
             pressed: Notify::new(),
             left: AtomicU64::new(0),
         });
+        if let Some(latency) = backend.simulated_latency() {
+            tokio::spawn(run_simulated(backend, shared.clone(), latency));
+            return Ok(Writer { shared, thread: Mutex::new(None) });
+        }
+        #[allow(clippy::disallowed_methods, reason = "a simulated disk has returned above")]
         let thread = std::thread::Builder::new().name("raft-log".into()).spawn({
             let shared = shared.clone();
             move || run(backend, &shared)
@@ -90,7 +106,7 @@ impl Writer {
         }
         queue.ops.push(op);
         drop(queue);
-        self.shared.wake.notify_one();
+        self.shared.wake_writer();
     }
 
     /// Index behind the last durable entry.
@@ -131,7 +147,7 @@ impl Writer {
     /// Writes what is queued and waits for the end of the thread.
     pub fn close(&self) {
         self.shared.queue.lock().closed = true;
-        self.shared.wake.notify_one();
+        self.shared.wake_writer();
         if let Some(thread) = self.thread.lock().take() {
             // a panic there has been reported by its hook
             let _ = thread.join();
@@ -240,6 +256,24 @@ fn run(mut backend: Box<dyn LogBackend>, shared: &Shared) {
     }
 }
 
+/// Writes a simulated disk from a task. A crash during the first delay loses the batch, and one
+/// during the second leaves it durable but unacknowledged.
+async fn run_simulated(mut backend: Box<dyn LogBackend>, shared: Arc<Shared>, latency: Duration) {
+    let delay = || tokio::time::sleep(tribune_env::rng().random_range(Duration::ZERO..=latency / 2));
+    loop {
+        shared.wake_task.notified().await;
+        let (ops, truncations, closed) = next(&shared, true);
+        let mut batch = Batch::new(ops);
+        delay().await;
+        let result = persist(&mut *backend, &shared, &mut batch);
+        delay().await;
+        acknowledge(&shared, &mut batch, &result, truncations);
+        if closed {
+            return;
+        }
+    }
+}
+
 /// Waits for work unless there is some tidying to do.
 fn next(shared: &Shared, tidy: bool) -> (Vec<Op>, u64, bool) {
     let mut queue = shared.queue.lock();
@@ -252,22 +286,27 @@ fn next(shared: &Shared, tidy: bool) -> (Vec<Op>, u64, bool) {
 /// Writes one batch and tells the waiting; true when entries were purged.
 fn write(backend: &mut dyn LogBackend, shared: &Shared, mut batch: Batch, truncations: u64) -> bool {
     let result = persist(backend, shared, &mut batch);
-    if let (Ok(()), Some(durable)) = (&result, batch.durable) {
+    acknowledge(shared, &mut batch, &result, truncations);
+    if batch.purges && backend.free() < LOW {
+        shrink(backend, shared);
+    }
+    batch.purges
+}
+
+/// Reports the result of a batch to the callers that wait for it.
+fn acknowledge(shared: &Shared, batch: &mut Batch, result: &io::Result<()>, truncations: u64) {
+    if let (Ok(()), Some(durable)) = (result, batch.durable) {
         let mut queue = shared.queue.lock();
         if queue.truncations == truncations {
             queue.durable = durable;
         }
     }
-    for waiter in batch.waiting {
-        waiter.tell(match &result {
+    for waiter in batch.waiting.drain(..) {
+        waiter.tell(match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
         });
     }
-    if batch.purges && backend.free() < LOW {
-        shrink(backend, shared);
-    }
-    batch.purges
 }
 
 fn shrink(backend: &mut dyn LogBackend, shared: &Shared) {

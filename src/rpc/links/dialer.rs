@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
-use tokio::net::lookup_host;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
+use tribune_env::net::lookup_host;
 use tribune_raft::LentArchive;
 
 /// Messages that wait to be written.
@@ -266,9 +266,11 @@ pub async fn connect(
     let greeted = async {
         let found: SocketAddr = match address.parse() {
             Ok(address) => address,
-            Err(_) => {
-                lookup_host(address).await?.next().ok_or_else(|| not_connected(format!("no address of {address}")))?
-            }
+            Err(_) => lookup_host(address)
+                .await?
+                .into_iter()
+                .next()
+                .ok_or_else(|| not_connected(format!("no address of {address}")))?,
         };
         let mut stream = dial(settings, &found.into()).await.map_err(not_connected)?;
         greet(&mut stream, kind, id, own).await?;

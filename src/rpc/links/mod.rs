@@ -22,7 +22,8 @@ use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tribune_raft::{LentArchive, Peer, Transport};
 use wire::{Identity, LinkKind};
 

@@ -15,7 +15,6 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt, split};
 use tokio::time::{interval, timeout};
 use tribune_raft::Raft;
-use tribune_tasks::repolled;
 
 /// Longest wait for a hello.
 const HELLO: Duration = Duration::from_secs(5);
@@ -35,8 +34,7 @@ pub async fn serve(mut stream: AnyStream, service: &dyn Service, from: SocketAdd
                 None => return Ok(()),
             };
         match kind {
-            // `FuturesUnordered` wakes its own task whenever it has polled all that is in it
-            LinkKind::Messages => repolled(pin!(messages(stream, &raft))).await,
+            LinkKind::Messages => messages(stream, &raft).await,
             LinkKind::Snapshot => snapshot(stream, &raft).await,
             LinkKind::Archive => archive(stream, &raft).await,
         }

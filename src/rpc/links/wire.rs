@@ -203,8 +203,7 @@ const CHUNK: usize = 256 << 10;
 
 /// Sends an archive in chunks and says where it ends.
 pub async fn write_chunks<W: AsyncWrite + Unpin>(writer: &mut W, archive: File) -> io::Result<()> {
-    let mut archive = tokio::fs::File::from_std(archive);
-    archive.set_max_buf_size(CHUNK);
+    let mut archive = tribune_env::read_file(archive)?;
     let mut chunk = vec![0; CHUNK];
     loop {
         let read = archive.read(&mut chunk).await?;

@@ -17,7 +17,6 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::body::Body;
 use tonic::codegen::http::{Request as HttpRequest, Response as HttpResponse, uri::PathAndQuery};
@@ -25,6 +24,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status as GrpcStatus};
 use tonic_prost::ProstCodec;
 use tower::Service;
+use tribune_env::net::TcpStream;
 use tribune_tls::{Alpn, Clients, pem};
 
 /// Name of the service.
@@ -277,7 +277,7 @@ impl PeerClient {
 }
 
 async fn dial(address: &str, tls: Arc<ClientConfig>, name: ServerName<'static>) -> io::Result<AnyStream> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = TcpStream::connect_host(address).await?;
     super::port::prepare(&stream);
     Ok(Box::new(TlsConnector::from(tls).connect(name, stream).await?))
 }

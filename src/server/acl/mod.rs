@@ -65,7 +65,7 @@ fn check_read(server: &Server, authorizer: &Authorizer) -> Result<()> {
 fn fresh_id(server: &Server, taken: impl Fn(&Snapshot, &str) -> bool) -> String {
     let state = server.store().snapshot();
     loop {
-        let id = uuid::Uuid::new_v4().to_string();
+        let id = tribune_env::uuid().to_string();
         if !is_reserved_id(&id) && !taken(&state, &id) {
             return id;
         }

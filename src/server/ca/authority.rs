@@ -105,7 +105,7 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
 /// A root with its key, which is kept.
 async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration) -> Result<Made> {
     let serial = serial(server).await?;
-    let now = chrono::Utc::now().timestamp();
+    let now = Timestamp::now().unix();
     let made = make(settings, &config.cluster_id, serial, now).map_err(Error::new)?;
     keep(server, made.state.clone()).await?;
     Ok(made)
@@ -141,7 +141,7 @@ pub(super) async fn reconfigure(server: &Server, config: CaConfiguration, force:
     let mut made = new_root(server, &wanted, &before.config).await?;
     if made.root.id != before.root.id {
         let number = serial(server).await?;
-        let now = chrono::Utc::now().timestamp();
+        let now = Timestamp::now().unix();
         match Signer::of(&before.state, now).and_then(|signer| signer.cross_sign(&made.root, number, now)) {
             Ok(cross) => made.root.intermediate_certs = Some(vec![cross]),
             Err(why) if force => {

@@ -78,7 +78,7 @@ fn lives(state: &Snapshot) -> Option<(Life, Life)> {
 
 /// Sets the gauges.
 pub(crate) fn report(state: &Snapshot) {
-    let now = chrono::Utc::now().timestamp();
+    let now = Timestamp::now().unix();
     if let Some((root, signing)) = lives(state) {
         ROOT.set((root.to - now) as f64);
         SIGNING.set((signing.to - now) as f64);
@@ -92,7 +92,7 @@ pub(crate) async fn warn(server: &Server) {
             state.ca_roots(watch);
             lives(state)
         });
-        let now = chrono::Utc::now().timestamp();
+        let now = Timestamp::now().unix();
         if let Some((root, signing)) = found {
             root.warn("root", now);
             if signing != root {
@@ -110,7 +110,7 @@ pub(crate) async fn warn(server: &Server) {
 pub(crate) async fn rotate_in_time(server: &Server) -> Result<()> {
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
-    let (now, leaf) = (chrono::Utc::now().timestamp(), seconds(settings.leaf_life));
+    let (now, leaf) = (Timestamp::now().unix(), seconds(settings.leaf_life));
     let root = Life { from: authority.root.not_before.unix(), to: authority.root.not_after.unix() };
     let next = Life { from: now, to: now + seconds(settings.root_life) };
     if !settings.root_cert.is_empty() || !root.is_replaced(leaf, now) || next.is_replaced(leaf, now) {

@@ -35,7 +35,7 @@ pub(super) fn state_id(settings: &BuiltIn, primary: bool) -> String {
 /// The common name of an authority: `<prefix>-<random>.consul.ca.<first part of the cluster id>.consul`.
 fn common_name(prefix: &str, cluster_id: &str) -> String {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-    let mut random = rand::rng();
+    let mut random = tribune_env::rng();
     let part: String = (0..8).map(|_| char::from(DIGITS[random.random_range(0..DIGITS.len())])).collect();
     format!("{prefix}-{part}.consul.ca.{}.consul", cluster_id.get(..8).unwrap_or(cluster_id))
 }

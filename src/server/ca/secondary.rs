@@ -11,7 +11,7 @@ use tribune_state::WatchSet;
 use tribune_tls::x509::{Csr, Key, Request, Usage};
 use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot, CaSignRequest, IndexedCaRoots};
 use tribune_types::requests::DcRequest;
-use tribune_types::{Error, GoDuration, Index, QueryOptions, Result};
+use tribune_types::{Error, GoDuration, Index, QueryOptions, Result, Timestamp};
 
 /// How long a question for the primary's roots stays open; then the age of the intermediate certificate is looked at.
 const WAIT: GoDuration = GoDuration::secs(600);
@@ -35,7 +35,7 @@ impl Endpoint for ConnectCaSignIntermediate {
                 )));
             }
             let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
-            let now = chrono::Utc::now().timestamp();
+            let now = Timestamp::now().unix();
             let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
             let number = serial(server).await?;
             signer.sign_intermediate(&settings, &authority.config, csr.public(), number, now).map_err(Error::new)
@@ -61,7 +61,7 @@ pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<
 
 /// The intermediate certificate in force is of this root, and in the first half of its life.
 fn is_good(server: &Server, root: &CaRoot) -> bool {
-    let now = chrono::Utc::now().timestamp();
+    let now = Timestamp::now().unix();
     let Ok(authority) = active(server) else { return false };
     let same = authority.root.id == root.id && !authority.state.intermediate_cert.is_empty();
     same && Signer::of(&authority.state, now).is_ok_and(|signer| signer.is_young(now))
@@ -107,7 +107,7 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
         ..CaProviderState::default()
     };
     // a certificate of another key shows now
-    Signer::of(&state, chrono::Utc::now().timestamp()).map_err(Error::new)?;
+    Signer::of(&state, Timestamp::now().unix()).map_err(Error::new)?;
     keep(server, state).await?;
     tracing::info!(target: "agent.server.connect", "received new intermediate certificate from primary datacenter");
     Ok(())

@@ -76,7 +76,7 @@ impl CaSettings {
     /// The configuration of a new cluster.
     pub(super) fn first(&self) -> CaConfiguration {
         CaConfiguration {
-            cluster_id: self.cluster_id().unwrap_or_else(|| uuid::Uuid::new_v4().to_string()),
+            cluster_id: self.cluster_id().unwrap_or_else(|| tribune_env::uuid().to_string()),
             provider: self.provider.clone(),
             config: Some(self.config.clone()),
             ..CaConfiguration::default()

@@ -126,7 +126,7 @@ async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority
         limits::CA_SIGNING.exceeded();
         return Err(Error::signing_busy());
     };
-    let now = chrono::Utc::now().timestamp();
+    let now = Timestamp::now().unix();
     let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
     let serial = match server.apply(Command::CaLeaf(CaLeafRequest::default()), "").await? {
         Outcome::Number(serial) => serial,
@@ -163,13 +163,13 @@ async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority
 pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String)> {
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
-    let now = chrono::Utc::now().timestamp();
+    let now = Timestamp::now().unix();
     let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
     let (host, datacenter) = (trust_domain(&authority.config.cluster_id), server.config().datacenter.clone());
     let (key, key_pem) = Key::generate().map_err(Error::new)?;
     let mut request = Request {
         // not from the counter, which only the leader moves; so long that no two are the same
-        serial: uuid::Uuid::new_v4().into_bytes().to_vec(),
+        serial: tribune_env::uuid().into_bytes().to_vec(),
         dns: vec![name.to_owned()],
         uris: vec![SpiffeId { host, datacenter, subject: Subject::Server }.uri()],
         ..Request::new(Usage::Mesh, now - EARLY, now - EARLY + seconds(settings.leaf_life))

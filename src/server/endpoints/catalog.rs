@@ -8,7 +8,7 @@ use crate::{AnsweredBy, Endpoint, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::Command;

@@ -3,7 +3,7 @@
 use crate::endpoints::catalog::at;
 use crate::{Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome};

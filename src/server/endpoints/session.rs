@@ -4,7 +4,8 @@ use crate::endpoints::catalog::at;
 use crate::{AnsweredBy, Endpoint, Found, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tribune_acl::{Access, Resource};
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome, WatchSet};
@@ -68,7 +69,7 @@ impl Endpoint for SessionApply {
 fn fresh_id(server: &Server) -> String {
     let state = server.store().snapshot();
     loop {
-        let id = uuid::Uuid::new_v4().to_string();
+        let id = tribune_env::uuid().to_string();
         if state.session(&mut WatchSet::none(), &id).1.is_none() {
             return id;
         }

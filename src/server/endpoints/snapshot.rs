@@ -53,7 +53,7 @@ impl Server {
         self.resolve(&request.token).await?.check(Resource::Acl, Access::Write, "")?;
         if request.op == SnapshotOp::Save {
             let saved = self.raft().save_snapshot().await?;
-            let archive: Archive = Box::new(tokio::fs::File::from_std(saved.file));
+            let archive: Archive = tribune_env::read_file(saved.file)?;
             return Ok(SnapshotReply { meta: self.meta(saved.index, false, &request.token), archive: Some(archive) });
         }
         self.raft().restore_snapshot(archive).await?;

@@ -8,7 +8,7 @@ use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::{Command, Outcome, Snapshot, WatchSet, absent, is_write};

@@ -23,9 +23,9 @@ pub(super) use sessions::SessionTimers;
 
 use crate::{Server, endpoints::coordinate, peering};
 use bytes::Bytes;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tribune_telemetry::metrics::{Gauge, Sample};
 
 static IS_LEADER: Gauge = Gauge::new("server.isLeader");

@@ -19,7 +19,7 @@ impl Backoff {
     pub(super) async fn wait(&mut self) {
         self.0 = BACKOFF_MOST.min(self.0 + 1);
         let wait = Duration::from_secs(1 << self.0);
-        let jitter = rand::rng().random_range(Duration::ZERO..wait / 2);
+        let jitter = tribune_env::rng().random_range(Duration::ZERO..wait / 2);
         sleep(wait / 2 + jitter).await;
     }
 }

@@ -147,7 +147,7 @@ async fn end(server: Server, id: String) {
         if server.store().snapshot().session(&mut WatchSet::none(), &id).1.is_none() {
             return;
         }
-        let start = std::time::Instant::now();
+        let start = Instant::now();
         let session = Session { id: id.clone(), ..Session::default() };
         let datacenter = server.config().datacenter.clone();
         let request = SessionRequest { datacenter, op: SessionOp::Destroy, session, ..SessionRequest::default() };

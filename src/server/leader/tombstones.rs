@@ -46,7 +46,7 @@ pub(super) async fn collect(server: Server) {
         let now = ticks.tick().await;
         let deleted = server.store().snapshot().tombstone_index(&mut WatchSet::none());
         let Some(index) = schedule.tick(now, deleted) else { continue };
-        let start = std::time::Instant::now();
+        let start = Instant::now();
         let result = server.apply(Command::TombstoneReap(index), "").await;
         REAP.since(start);
         if let Err(error) = result {

@@ -63,7 +63,7 @@ fn with_id(server: &Server, who: &Authorizer, id: &str, what: &str) -> Result<In
 fn fresh_id(server: &Server) -> String {
     let state = server.store().snapshot();
     loop {
-        let id = uuid::Uuid::new_v4().to_string();
+        let id = tribune_env::uuid().to_string();
         if state.intention(&mut WatchSet::none(), &id).1.is_none() {
             return id;
         }

@@ -31,7 +31,7 @@ pub(crate) async fn propose_checked(server: &Server, mut command: Command) -> Re
     let lock = Arc::clone(&server.inner.entry_writes).lock_owned().await;
     let failed = |error: tokio::task::JoinError| Error::new(format!("failed to write config entry: {error}"));
     let state = server.store().snapshot();
-    let check = tokio::task::spawn_blocking(move || state.precheck(&mut command).map(|()| (command, lock)));
+    let check = tribune_env::spawn_blocking(move || state.precheck(&mut command).map(|()| (command, lock)));
     let (command, lock) = check.await.map_err(failed)??;
     let server = server.clone();
     let proposal = tokio::spawn(async move {

@@ -128,7 +128,7 @@ impl Peers for Server {
         Box::pin(async move {
             self.admit_peer("PeerStream.ExchangeSecret", [&peer_id, &establishment])?;
             self.check_establishment(&peer_id, &establishment).map_err(refusal)?;
-            let stream = uuid::Uuid::new_v4().to_string();
+            let stream = tribune_env::uuid().to_string();
             let change = SecretsChange { op: SecretsOp::Exchange, peer_id, establishment, stream: stream.clone() };
             self.apply(Command::PeeringSecrets(change), "").await.map_err(refusal)?;
             Ok(stream)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tribune_tls::x509::Parsed;
 use tribune_tls::{Identity, pem};
-use tribune_types::Error;
+use tribune_types::{Error, Timestamp};
 
 /// Pause after a failure, such as an authority that is not there yet.
 const RETRY: Duration = Duration::from_secs(1);
@@ -43,5 +43,5 @@ pub async fn keep(server: Server) {
 /// How long a certificate is still good.
 fn life(identity: &Identity) -> Duration {
     let end = identity.cert.first().and_then(|cert| Parsed::of(cert).ok()).map_or(0, |cert| cert.not_after);
-    Duration::from_secs(u64::try_from(end - chrono::Utc::now().timestamp()).unwrap_or(0)).max(RETRY)
+    Duration::from_secs(u64::try_from(end - Timestamp::now().unix()).unwrap_or(0)).max(RETRY)
 }

@@ -92,7 +92,7 @@ async fn client(peering: &Peering, address: &str) -> Result<PeerClient, PeerErro
 /// The addresses of a cluster in any order, so that not everybody begins with the same server.
 fn shuffled(peering: &Peering) -> Vec<String> {
     let mut addresses = peering.addresses().to_vec();
-    addresses.shuffle(&mut rand::rng());
+    addresses.shuffle(&mut tribune_env::rng());
     addresses
 }
 

@@ -53,7 +53,7 @@ impl Server {
             if state.peerings(&mut WatchSet::none()).1.len() >= MAX_PEERINGS {
                 return Err(Error::new(format!("there are {MAX_PEERINGS} peerings, and no more can be made")));
             }
-            let id = uuid::Uuid::new_v4().to_string();
+            let id = tribune_env::uuid().to_string();
             return Ok(Peering { id, name: name.to_owned(), meta: meta.unwrap_or_default(), ..Peering::default() });
         };
         if known.dials() != dials {
@@ -99,7 +99,7 @@ impl Endpoint for PeeringGenerateToken {
             let secrets = SecretsChange {
                 op: SecretsOp::Generate,
                 peer_id: peering.id.clone(),
-                establishment: uuid::Uuid::new_v4().to_string(),
+                establishment: tribune_env::uuid().to_string(),
                 ..SecretsChange::default()
             };
             let token = PeeringToken {

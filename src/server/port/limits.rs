@@ -5,7 +5,7 @@ use crate::{Server, port::wire};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_rpc::Bucket;
 use tribune_telemetry::metrics::counter_labels;
 use tribune_types::{Error, Result};

@@ -14,7 +14,7 @@ use std::any::TypeId;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_gossip::Carried;
 use tribune_raft::Raft;
 use tribune_rpc::method::*;

@@ -80,7 +80,7 @@ pub fn evaluate<M: ReadEndpoint>(
 pub fn wait_time(config: &ServerConfig, asked: Duration) -> Duration {
     let base = if asked.is_zero() { config.default_query_time } else { asked.min(config.max_query_time) };
     let most = base / JITTER_FRACTION;
-    if most.is_zero() { base } else { base + rand::rng().random_range(Duration::ZERO..most) }
+    if most.is_zero() { base } else { base + tribune_env::rng().random_range(Duration::ZERO..most) }
 }
 
 /// A read under way for one caller.

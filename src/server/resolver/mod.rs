@@ -17,7 +17,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use local::Local;
 use std::sync::Arc;
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_acl::{ANONYMOUS, AclSettings, Authorizer, Base, Compiler, Level, Permissions, Resource, Rule, Rules};
 use tribune_rpc::method::{AclPolicyResolve, AclRoleResolve, AclTokenRead};
 use tribune_state::WatchSet;

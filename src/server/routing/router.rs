@@ -3,6 +3,7 @@
 
 use crate::membership::members::Member;
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -188,13 +189,13 @@ fn update(old: Routes, present: Vec<RemoteServer>) -> Routes {
         new.entry(server.datacenter.clone()).or_default().push(Arc::new(server));
     }
     for (datacenter, servers) in &mut new {
-        servers.shuffle(&mut rand::rng());
+        servers.shuffle(&mut tribune_env::rng());
         let Some(before) = old.get(datacenter) else { continue };
         let place = |server: &Arc<RemoteServer>| before.iter().position(|known| known.wan_name == server.wan_name);
         let fresh: Vec<_> = servers.extract_if(.., |server| place(server).is_none()).collect();
         servers.sort_by_key(place);
         for server in fresh {
-            let at = rand::random_range(0..=servers.len());
+            let at = tribune_env::rng().random_range(0..=servers.len());
             servers.insert(at, server);
         }
     }

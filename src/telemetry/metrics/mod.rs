@@ -74,13 +74,13 @@ pub fn sample_labels(name: &str, value: f64, labels: Labels) {
 }
 
 /// Records the milliseconds since `start`.
-pub fn measure_since(name: &str, start: Instant) {
-    sample(name, millis(start.elapsed()));
+pub fn measure_since(name: &str, start: impl Into<Instant>) {
+    sample(name, millis(start.into().elapsed()));
 }
 
 /// Records the milliseconds since `start` under labels.
-pub fn measure_since_labels(name: &str, start: Instant, labels: Labels) {
-    sample_labels(name, millis(start.elapsed()), labels);
+pub fn measure_since_labels(name: &str, start: impl Into<Instant>, labels: Labels) {
+    sample_labels(name, millis(start.into().elapsed()), labels);
 }
 
 fn millis(duration: Duration) -> f64 {
@@ -137,8 +137,8 @@ impl Sample {
     }
 
     /// Records the milliseconds since `start`.
-    pub fn since(&self, start: Instant) {
-        self.record(millis(start.elapsed()));
+    pub fn since(&self, start: impl Into<Instant>) {
+        self.record(millis(start.into().elapsed()));
     }
 
     /// Records the milliseconds from now to the end of the timer's life, however the work ends.
@@ -162,8 +162,8 @@ impl<const LABELS: usize> LabelledSample<LABELS> {
     }
 
     /// Records the milliseconds since `start`.
-    pub fn since(&self, start: Instant) {
-        let value = millis(start.elapsed());
+    pub fn since(&self, start: impl Into<Instant>) {
+        let value = millis(start.into().elapsed());
         if let Some(series) = self.series.load().as_ref().filter(|series| !series.is_forgotten()) {
             return series.record(value);
         }

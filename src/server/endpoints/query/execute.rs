@@ -7,7 +7,7 @@ use crate::{Endpoint, Server};
 use futures::future::BoxFuture;
 use rand::seq::SliceRandom;
 use std::collections::{BTreeMap, HashSet};
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::{Snapshot, WatchSet};
@@ -78,7 +78,7 @@ async fn look(
     let all = |resource| authorizer.allows_all(resource, Access::Read);
     let service = authorizer.allows(Resource::Service, Access::Read, &query.service.service);
     let filtered = !(all(Resource::Node) && if connect { all(Resource::Service) } else { service });
-    nodes.shuffle(&mut rand::rng());
+    nodes.shuffle(&mut tribune_env::rng());
     let (datacenter, peer_name) = match query.service.peer.as_str() {
         "" => (server.config().datacenter.clone(), String::new()),
         peer => (String::new(), peer.to_owned()),

@@ -7,7 +7,7 @@ use crate::endpoints::kvs::RAFT_APPLY;
 use crate::{Endpoint, ReadContext, ReadEndpoint, Server};
 use futures::future::BoxFuture;
 use std::sync::Arc;
-use std::time::Instant;
+use tokio::time::Instant;
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_rpc::method::*;
 use tribune_state::{Command, WatchSet};
@@ -87,7 +87,7 @@ impl Endpoint for PreparedQueryApply {
 fn fresh_id(server: &Server) -> String {
     let state = server.store().snapshot();
     loop {
-        let id = uuid::Uuid::new_v4().to_string();
+        let id = tribune_env::uuid().to_string();
         if matches!(state.prepared_query(&mut WatchSet::none(), &id), Ok((_, None))) {
             return id;
         }

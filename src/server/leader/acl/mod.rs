@@ -108,7 +108,7 @@ async fn initial_management(server: &Server, secret: &str) -> Result<()> {
     if check_uuid(secret).is_err() {
         tracing::warn!(target: "agent.server", "Configuring a non-UUID initial management token is deprecated");
     }
-    let token = management_token(uuid::Uuid::new_v4().to_string(), secret.to_owned(), INITIAL_DESCRIPTION);
+    let token = management_token(tribune_env::uuid().to_string(), secret.to_owned(), INITIAL_DESCRIPTION);
     let command = match state.acl_bootstrap_index() {
         None => Command::AclBootstrap(Box::new(AclBootstrapEntry { token, reset_index: 0 })),
         Some(_) => Command::AclTokenSet(AclTokenBatchSet { tokens: vec![token], ..AclTokenBatchSet::default() }),
@@ -139,7 +139,7 @@ async fn anonymous(server: &Server) -> Result<()> {
 
 /// Chooses a new secret for the servers themselves.
 async fn server_management(server: &Server) -> Result<()> {
-    let secret = uuid::Uuid::new_v4().to_string();
+    let secret = tribune_env::uuid().to_string();
     let entry = SystemMetadataEntry { key: SERVER_MANAGEMENT.into(), value: secret, ..Default::default() };
     let op = SystemMetadataOp::Upsert;
     let request = SystemMetadataRequest { op, entry, ..SystemMetadataRequest::default() };
