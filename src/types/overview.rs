@@ -69,6 +69,9 @@ pub struct ServerSummary {
     /// What cannot work in the mesh and between datacenters as it is set up.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
+    /// Number of voters that autopilot considers the size of the cluster; zero if unknown, and in API responses.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub voter_target: u64,
     /// Raft index of the last change; zero where it is shown.
     #[serde(skip_serializing_if = "is_zero")]
     pub modify_index: Index,

@@ -78,7 +78,7 @@ impl ReadEndpoint for InternalOverview {
         if cx.allows(Resource::Operator, Access::Read, "") {
             let (changed, summary) = cx.state.servers(cx.watch);
             index = index.max(changed);
-            servers = summary.map(|summary| ServerSummary { modify_index: 0, ..(*summary).clone() });
+            servers = summary.map(|summary| ServerSummary { modify_index: 0, voter_target: 0, ..(*summary).clone() });
         } else {
             cx.filtered = true;
         }
