@@ -17,7 +17,7 @@ pub(super) async fn run(server: Server) {
     let mut ticks = interval(server.config().server_health_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress = HashMap::new();
-    let mut missing = Missing::default();
+    let mut missing = Missing::new(started);
     let mut prune_at = started + server.config().autopilot_interval;
     loop {
         let added = tokio::select! {
@@ -30,21 +30,22 @@ pub(super) async fn run(server: Server) {
         health::ask(&server, &mut progress).await;
         let health = health::assess(&server, &settings, &progress, &server.inner.health.current());
         server.inner.health.publish(health.clone());
-        tell(&server).await;
+        tell(&server, missing.voter_target(&server)).await;
         dead::look(&server, &mut missing);
         let promoted = promote(&server, &settings, &health, started.elapsed()).await;
-        if added || promoted || Instant::now() >= prune_at {
+        let prune = added || promoted || Instant::now() >= prune_at;
+        if prune {
             prune_at = Instant::now() + server.config().autopilot_interval;
-            if settings.cleanup_dead_servers && reconcile::gossip_is_complete(&server) {
-                dead::remove(&server, &settings, &health, &mut missing).await;
-            }
+        }
+        if settings.cleanup_dead_servers {
+            dead::remove(&server, &settings, &mut missing, prune && reconcile::gossip_is_complete(&server)).await;
         }
     }
 }
 
 /// Has all servers know how they are when that has changed: overviews wait for it.
-async fn tell(server: &Server) {
-    let summary = server.inner.health.summary(server);
+async fn tell(server: &Server, voter_target: u64) {
+    let summary = ServerSummary { voter_target, ..server.inner.health.summary(server) };
     let (modify_index, told) = server.store().snapshot().servers(&mut WatchSet::none());
     if told.is_some_and(|told| *told == ServerSummary { modify_index, ..summary.clone() }) {
         return;

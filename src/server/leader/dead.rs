@@ -1,20 +1,30 @@
-//! Dead servers (`spec/semantics.md` 14): how long they are waited for, and how they are removed. A server that is cut off for some
-//! seconds or restarts comes back and loses nothing; one that is replaced goes at once.
+//! Dead server cleanup (`spec/semantics.md` 14.5).
+//!
+//! A failed voter is removed as soon as it has a replacement, and otherwise after `dead_server_timeout`, so that a server
+//! that restarts or is briefly cut off keeps its vote. It has a replacement if the cluster has more voters than its *voter
+//! target*. That does not depend on whether the new server came before or after the failure, and the target is replicated,
+//! so it does not depend on which leader saw either event.
 
 use crate::Server;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 use tribune_gossip::MemberStatus;
 use tribune_state::WatchSet;
-use tribune_types::Result;
-use tribune_types::operator::{AutopilotConfig, ClusterHealth};
+use tribune_types::operator::AutopilotConfig;
+use tribune_types::{Index, Result};
 
-/// A server that answers this leader is not dead, whatever gossip believes: it may just have moved.
+/// A server that responded to this leader within this time is not dead, whatever gossip reports: it may just have moved.
 const CONTACT: Duration = Duration::from_secs(5);
 
-/// How long a number of voters is remembered while nobody is missed.
-const MEMORY: Duration = Duration::from_secs(60);
+/// Smallest voter target. Two voters tolerate no failure either, so removing one of three early gains nothing.
+const MIN_VOTER_TARGET: usize = 3;
+
+/// How long the Raft configuration must be unchanged before a cluster without `bootstrap_expect` gets its first target.
+const FORMATION_PERIOD: Duration = Duration::from_secs(15);
+
+/// How long the Raft configuration must be unchanged before additional voters count as growth instead of replacements.
+const GROWTH_PERIOD: Duration = Duration::from_secs(300);
 
 /// A server that may have to go.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,70 +33,115 @@ struct Candidate {
     voter: bool,
     /// Its name while gossip knows it.
     name: Option<String>,
-    /// Time since it last answered this leader; zero when it never did.
+    /// Time since it last responded to this leader, or since the election if it never did.
     silence: Duration,
 }
 
-/// The servers that are missed, as long as this server leads.
-#[derive(Default)]
+/// The inputs of the voter target.
+#[derive(Clone, Copy, Debug)]
+struct ClusterSize {
+    /// The replicated target; zero if there is none yet.
+    stored: usize,
+    voters: usize,
+    /// The largest `bootstrap_expect` that a voter announces; zero if none does.
+    expect: usize,
+    /// How long this leader has seen the same Raft configuration.
+    unchanged_for: Duration,
+}
+
+impl ClusterSize {
+    /// Returns the number of voters that the cluster is meant to have.
+    fn target(self) -> usize {
+        // An even voter adds no fault tolerance, so it is a replacement unless `bootstrap_expect` asks for it.
+        let odd_voters = self.voters.saturating_sub(1) | 1;
+        let observed = match self.stored {
+            0 => odd_voters,
+            // Rounding up keeps a target of five while one of the five is being replaced.
+            stored => stored.min(self.voters | 1),
+        };
+        let grown = if self.unchanged_for >= GROWTH_PERIOD { odd_voters } else { 0 };
+        let configured = if self.voters >= self.expect { self.expect } else { 0 };
+        observed.max(grown).max(configured).max(MIN_VOTER_TARGET)
+    }
+
+    /// Returns the target to replicate, or zero while servers are still joining a cluster formed with `bootstrap`.
+    fn target_to_store(self) -> usize {
+        let forming = self.stored == 0 && self.expect == 0 && self.unchanged_for < FORMATION_PERIOD;
+        if forming || (self.stored == 0 && self.voters < MIN_VOTER_TARGET) { 0 } else { self.target() }
+    }
+}
+
+/// What this leader has observed. Losing it in an election only restarts timers.
 pub(super) struct Missing {
-    /// When each was last heard of, by id.
-    since: HashMap<String, Instant>,
-    /// Numbers of voters, and from when on there were so many.
-    voters: Vec<(Instant, usize)>,
-    /// Those that were removed from raft and that gossip still knows.
-    removed: HashSet<String>,
+    elected: Instant,
+    /// When each missing server last responded, by ID.
+    since: BTreeMap<String, Instant>,
+    /// Servers that were removed from Raft and that gossip still knows.
+    removed: BTreeSet<String>,
+    /// Index of the Raft configuration, and when this leader first saw it.
+    configuration: (Index, Instant),
 }
 
 impl Missing {
-    /// Takes in who is missed at this moment.
-    fn update(&mut self, now: Instant, candidates: &[Candidate], voters: usize) {
-        let missed: HashSet<&str> = candidates.iter().map(|candidate| candidate.id.as_str()).collect();
+    pub(super) fn new(elected: Instant) -> Missing {
+        Missing { elected, since: BTreeMap::new(), removed: BTreeSet::new(), configuration: (0, elected) }
+    }
+
+    /// Records which servers are missing now.
+    fn update(&mut self, now: Instant, candidates: &[Candidate]) {
+        let missed: BTreeSet<&str> = candidates.iter().map(|candidate| candidate.id.as_str()).collect();
         self.since.retain(|id, _| missed.contains(id.as_str()));
         self.removed.retain(|id| missed.contains(id.as_str()));
         for candidate in candidates {
             let heard = now.checked_sub(candidate.silence).unwrap_or(now);
             self.since.entry(candidate.id.clone()).or_insert(heard);
         }
-        if self.voters.last().is_none_or(|(_, last)| *last != voters) {
-            self.voters.push((now, voters));
-        }
-        // a server is missed some seconds after it was last heard of
-        if missed.is_empty() && self.voters.len() > 1 && now.saturating_duration_since(self.voters[1].0) > MEMORY {
-            self.voters.remove(0);
-        }
     }
 
-    /// Number of voters at this time, or as early as is known.
-    fn voters_at(&self, time: Instant) -> usize {
-        let at = self.voters.iter().rev().find(|(from, _)| *from <= time).or(self.voters.first());
-        at.map_or(0, |(_, voters)| *voters)
+    fn is_overdue(&self, now: Instant, id: &str, timeout: Duration) -> bool {
+        self.since.get(id).is_some_and(|since| now.saturating_duration_since(*since) >= timeout)
     }
 
-    fn is_overdue(&self, now: Instant, id: &str, patience: Duration) -> bool {
-        self.since.get(id).is_some_and(|since| now.saturating_duration_since(*since) >= patience)
-    }
-
-    /// Those that need not be waited for: they have been silent for long, or as many healthy voters have come since as are
-    /// missed; the longest missed first.
-    fn given_up(&self, now: Instant, candidates: &[Candidate], healthy: usize, patience: Duration) -> Vec<Candidate> {
-        let missed: Vec<Instant> = candidates
-            .iter()
-            .filter(|candidate| candidate.voter)
-            .filter_map(|candidate| self.since.get(&candidate.id).copied())
-            .collect();
-        let before = missed.iter().min().map_or(usize::MAX, |first| self.voters_at(*first));
-        let mut replaced = (healthy + missed.len()).saturating_sub(before);
+    /// Returns the `surplus` voters that have been missing longest, and the servers whose `timeout` has expired.
+    fn given_up(
+        &self,
+        now: Instant,
+        candidates: &[Candidate],
+        mut surplus: usize,
+        timeout: Option<Duration>,
+    ) -> Vec<Candidate> {
         let mut sorted: Vec<&Candidate> = candidates.iter().collect();
-        sorted.sort_by_key(|candidate| (self.since.get(&candidate.id), &candidate.id));
+        sorted.sort_by_key(|candidate| (self.since.get(&candidate.id).unwrap_or(&now), &candidate.id));
         let gone = sorted.into_iter().filter(|candidate| {
-            if candidate.voter && replaced > 0 {
-                replaced -= 1;
+            if candidate.voter && surplus > 0 {
+                surplus -= 1;
                 return true;
             }
-            self.is_overdue(now, &candidate.id, patience)
+            timeout.is_some_and(|timeout| self.is_overdue(now, &candidate.id, timeout))
         });
         gone.cloned().collect()
+    }
+
+    fn cluster_size(&mut self, server: &Server) -> ClusterSize {
+        let (index, mut voters) = server.raft().configuration();
+        voters.retain(|peer| peer.voter);
+        if index != self.configuration.0 {
+            self.configuration = (index, Instant::now());
+        }
+        let known = server.inner.directory.servers();
+        let expect = voters.iter().filter_map(|peer| Some(known.get(&peer.id)?.server.as_ref()?.expect)).max();
+        let (_, summary) = server.store().snapshot().servers(&mut WatchSet::none());
+        ClusterSize {
+            stored: summary.map_or(0, |summary| usize::try_from(summary.voter_target).unwrap_or(usize::MAX)),
+            voters: voters.len(),
+            expect: expect.unwrap_or_default() as usize,
+            unchanged_for: self.configuration.1.elapsed(),
+        }
+    }
+
+    /// Returns the voter target that the leader should replicate; zero if there is none yet.
+    pub(super) fn voter_target(&mut self, server: &Server) -> u64 {
+        self.cluster_size(server).target_to_store() as u64
     }
 }
 
@@ -116,12 +171,12 @@ fn doomed(mut candidates: Vec<Candidate>, mut voters: usize, min_quorum: usize) 
 }
 
 /// Servers of the raft configuration that gossip has given up or forgotten and that do not answer this leader.
-fn candidates(server: &Server) -> Vec<Candidate> {
+fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
     let (_, peers) = server.raft().configuration();
     let known = server.inner.directory.servers();
     let contacts = server.raft().peer_contacts();
-    let silent = |id: &String| contacts.get(id).is_none_or(|contact| *contact > CONTACT);
-    let others = peers.iter().filter(|peer| peer.id != server.config().node_id && silent(&peer.id));
+    let silence = |id: &String| contacts.get(id).copied().unwrap_or_else(|| elected.elapsed());
+    let others = peers.iter().filter(|peer| peer.id != server.config().node_id && silence(&peer.id) > CONTACT);
     let candidates = others.filter_map(|peer| {
         let name = match known.get(&peer.id) {
             Some(member) if member.status.is_here() => return None,
@@ -130,8 +185,7 @@ fn candidates(server: &Server) -> Vec<Candidate> {
             Some(member) => Some(member.name.clone()),
             None => None,
         };
-        let silence = contacts.get(&peer.id).copied().unwrap_or_default();
-        Some(Candidate { id: peer.id.clone(), voter: peer.voter, name, silence })
+        Some(Candidate { id: peer.id.clone(), voter: peer.voter, name, silence: silence(&peer.id) })
     });
     candidates.collect()
 }
@@ -149,22 +203,23 @@ fn outsiders(server: &Server) -> Vec<Candidate> {
     outside.map(candidate).collect()
 }
 
-/// Notes who is missed.
+/// Records which servers are missing.
 pub(super) fn look(server: &Server, missing: &mut Missing) {
-    let voters = server.raft().configuration().1.iter().filter(|peer| peer.voter).count();
-    let all: Vec<Candidate> = candidates(server).into_iter().chain(outsiders(server)).collect();
-    missing.update(Instant::now(), &all, voters);
+    let all: Vec<Candidate> = candidates(server, missing.elected).into_iter().chain(outsiders(server)).collect();
+    missing.update(Instant::now(), &all);
 }
 
-/// Removes dead servers from raft; those that gossip knows are made to leave it, and what follows is that of any leave.
-pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, health: &ClusterHealth, missing: &mut Missing) {
-    let patience = server.config().dead_server_timeout;
-    let voters = server.raft().configuration().1.iter().filter(|peer| peer.voter).count();
-    let healthy = health.servers.iter().filter(|server| server.voter && server.healthy).count();
+/// Removes dead servers from Raft and force-leaves them in gossip.
+///
+/// Servers without a replacement are only removed if `overdue_too` is set.
+pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, missing: &mut Missing, overdue_too: bool) {
+    let timeout = overdue_too.then(|| server.config().dead_server_timeout);
+    let size = missing.cluster_size(server);
+    let surplus = size.voters.saturating_sub(size.target());
     let min_quorum = usize::try_from(settings.min_quorum).unwrap_or(usize::MAX);
     let now = Instant::now();
-    let given_up = missing.given_up(now, &candidates(server), healthy, patience);
-    for candidate in doomed(given_up, voters, min_quorum) {
+    let given_up = missing.given_up(now, &candidates(server, missing.elected), surplus, timeout);
+    for candidate in doomed(given_up, size.voters, min_quorum) {
         let Candidate { id, name, .. } = &candidate;
         tracing::info!(
             target: "agent.server.autopilot",
@@ -183,7 +238,7 @@ pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, health: 
     }
     for Candidate { id, name, .. } in outsiders(server) {
         let Some(name) = name.filter(|name| !has_sessions(server, name)) else { continue };
-        if !missing.removed.contains(&id) && !missing.is_overdue(now, &id, patience) {
+        if !missing.removed.contains(&id) && !timeout.is_some_and(|timeout| missing.is_overdue(now, &id, timeout)) {
             continue;
         }
         if let Err(error) = force_leave(server, &name).await {
@@ -254,32 +309,50 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_server_is_waited_for_until_there_is_another_in_its_place() {
-        let (start, patience) = (Instant::now(), Duration::from_secs(300));
+    fn a_failed_voter_is_kept_until_it_is_replaced_or_overdue() {
+        let (start, timeout) = (Instant::now(), Some(Duration::from_secs(300)));
         let at = |seconds: u64| start + Duration::from_secs(seconds);
-        let mut missing = Missing::default();
-        missing.update(start, &[], 5);
-        let one = candidates(&["v1"]);
-        missing.update(at(10), &one, 5);
-        assert!(ids(missing.given_up(at(27), &one, 4, patience)).is_empty(), "a short silence");
-        assert!(ids(missing.given_up(at(27), &one, 3, patience)).is_empty(), "another is not healthy for a moment");
-        assert_eq!(ids(missing.given_up(at(310), &one, 4, patience)), ["1"], "silent for long");
-        let two = candidates(&["v2", "v1"]);
-        missing.update(at(20), &two, 5);
-        // a sixth voter takes the place of one of them, a seventh that of the other
-        missing.update(at(40), &two, 6);
-        assert_eq!(ids(missing.given_up(at(40), &two, 4, patience)), ["1"], "the longest missed goes");
-        assert_eq!(ids(missing.given_up(at(40), &two, 5, patience)), ["1", "2"]);
-        // one that is replaced before it is missed: five others were there when it was last heard of
-        let mut quick = Missing::default();
-        quick.update(start, &[], 5);
-        quick.update(at(3), &[], 6);
-        let late = [Candidate { silence: Duration::from_secs(8), ..one[0].clone() }];
-        quick.update(at(10), &late, 6);
-        assert_eq!(ids(quick.given_up(at(10), &late, 5, patience)), ["1"]);
-        // one that came back is missed anew
-        missing.update(at(50), &candidates(&["v2"]), 5);
-        missing.update(at(60), &one, 5);
-        assert!(ids(missing.given_up(at(320), &one, 4, patience)).is_empty());
+        let mut missing = Missing::new(start);
+        let one = candidates(&["v2"]);
+        missing.update(at(10), &one);
+        assert!(missing.given_up(at(27), &one, 0, timeout).is_empty(), "a short silence");
+        assert_eq!(ids(missing.given_up(at(310), &one, 0, timeout)), ["2"]);
+        assert!(missing.given_up(at(310), &one, 0, None).is_empty(), "gossip is incomplete");
+        let three = candidates(&["n0", "v1", "v2"]);
+        missing.update(at(20), &three);
+        assert_eq!(ids(missing.given_up(at(40), &three, 1, timeout)), ["2"], "missing longest");
+        assert_eq!(ids(missing.given_up(at(40), &three, 2, None)), ["2", "1"]);
+        // The timeout restarts for a server that came back in between.
+        missing.update(at(50), &[]);
+        missing.update(at(60), &one);
+        assert!(missing.given_up(at(320), &one, 0, timeout).is_empty());
+    }
+
+    #[test]
+    fn voter_target_separates_replacement_from_growth() {
+        for (case, stored, voters, expect, seconds, target, to_store) in [
+            ("new cluster", 0, 3, 3, 0, 3, 3),
+            ("even size on purpose", 0, 4, 4, 0, 4, 4),
+            ("even size with a replacement", 4, 5, 4, 0, 4, 4),
+            ("upgraded during a replacement", 0, 4, 3, 0, 3, 3),
+            ("upgraded after growth", 0, 5, 3, 0, 5, 5),
+            ("single server", 0, 1, 0, 900, 3, 0),
+            ("bootstrap, servers still joining", 0, 3, 0, 5, 3, 0),
+            ("bootstrap, replacement while forming", 0, 4, 0, 5, 3, 0),
+            ("bootstrap, five servers", 0, 5, 0, 5, 5, 0),
+            ("bootstrap, formed", 0, 5, 0, 15, 5, 5),
+            ("a fourth voter stays a replacement", 3, 4, 3, 900, 3, 3),
+            ("two replacements in flight", 3, 5, 3, 60, 3, 3),
+            ("three replacements in flight", 3, 6, 0, 60, 3, 3),
+            ("growth by waiting", 3, 5, 3, 300, 5, 5),
+            ("growth by bootstrap_expect", 3, 5, 5, 0, 5, 5),
+            ("one of five left", 5, 4, 0, 900, 5, 5),
+            ("shrunk on purpose", 5, 3, 5, 0, 3, 3),
+            ("replacement after shrinking", 3, 4, 5, 0, 3, 3),
+            ("restored from a larger cluster", 7, 3, 3, 0, 3, 3),
+        ] {
+            let size = ClusterSize { stored, voters, expect, unchanged_for: Duration::from_secs(seconds) };
+            assert_eq!((size.target(), size.target_to_store()), (target, to_store), "{case}");
+        }
     }
 }
