@@ -79,6 +79,7 @@ mod redirect_traffic;
 mod reload;
 mod repeats;
 mod revoked;
+mod rolling_replacement;
 mod security_page;
 mod services;
 mod sessions;
