@@ -13,6 +13,7 @@ use tribune_types::ca::{CaLeafRequest, CaRequest};
 use tribune_types::federation::FederationStateRequest;
 use tribune_types::msgpack::{self, Bounds};
 use tribune_types::overview::ServerSummary;
+use tribune_types::replicas::ReplicaMismatch;
 use tribune_types::requests::AutopilotSetRequest;
 use tribune_types::txn::{TxnRequest, TxnResponse};
 use tribune_types::virtual_ip::{ManualVipsResponse, ServiceVirtualIp};
@@ -92,6 +93,12 @@ pub enum Command {
     FederationState(Box<FederationStateRequest>),
     /// How the servers are.
     Servers(ServerSummary),
+    /// Raises the cluster version.
+    ClusterVersion(u32),
+    /// Makes every server hash its state at this index. The string is a nonce that identifies the check.
+    ReplicaCheck(String),
+    /// Records which servers have diverged.
+    ReplicaMismatches(Vec<ReplicaMismatch>),
     /// An entry of a type that may be ignored when unknown; the byte is that type.
     Ignored(u8),
 }
@@ -215,6 +222,12 @@ pub mod kind {
     pub const TRUST_BUNDLE: u8 = 38;
     /// Secrets of a peering.
     pub const PEERING_SECRETS: u8 = 40;
+    /// The diverged servers; specific to Tribune, in the log only.
+    pub const REPLICA_MISMATCHES: u8 = 59;
+    /// A replica check; specific to Tribune, in the log only.
+    pub const REPLICA_CHECK: u8 = 60;
+    /// The cluster version; specific to Tribune, in the log only.
+    pub const CLUSTER_VERSION: u8 = 61;
     /// A service of another cluster; ours alone, in the log only.
     pub const IMPORT: u8 = 62;
     /// How the servers are; ours alone, in the log only.
@@ -266,6 +279,9 @@ impl Command {
             Command::Import(request) => write(&mut out, kind::IMPORT, request),
             Command::FederationState(request) => write(&mut out, kind::FEDERATION_STATE | MAY_IGNORE, request),
             Command::Servers(summary) => write(&mut out, kind::SERVERS | MAY_IGNORE, summary),
+            Command::ClusterVersion(version) => write(&mut out, kind::CLUSTER_VERSION, version),
+            Command::ReplicaCheck(nonce) => write(&mut out, kind::REPLICA_CHECK, nonce),
+            Command::ReplicaMismatches(servers) => write(&mut out, kind::REPLICA_MISMATCHES, servers),
             Command::Ignored(kind) => write(&mut out, kind | MAY_IGNORE, &()),
         }?;
         Ok(out.into())
@@ -309,6 +325,9 @@ impl Command {
             kind @ kind::IMPORT => Command::Import(read(kind, body)?),
             kind @ kind::FEDERATION_STATE => Command::FederationState(read(kind, body)?),
             kind @ kind::SERVERS => Command::Servers(read(kind, body)?),
+            kind @ kind::CLUSTER_VERSION => Command::ClusterVersion(read(kind, body)?),
+            kind @ kind::REPLICA_CHECK => Command::ReplicaCheck(read(kind, body)?),
+            kind @ kind::REPLICA_MISMATCHES => Command::ReplicaMismatches(read(kind, body)?),
             kind if marked & MAY_IGNORE != 0 => Command::Ignored(kind),
             kind => return Err(DecodeError::UnknownType(kind)),
         })
@@ -411,6 +430,9 @@ mod tests {
                 ..Default::default()
             })),
             Command::Servers(ServerSummary { leader: "n1".into(), total: 3, ..Default::default() }),
+            Command::ClusterVersion(2),
+            Command::ReplicaCheck("nonce".into()),
+            Command::ReplicaMismatches(vec![ReplicaMismatch { tables: vec!["kv".into()], ..Default::default() }]),
             Command::Ignored(41),
         ];
         for command in commands {

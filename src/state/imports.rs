@@ -109,7 +109,9 @@ impl Snapshot {
     /// a peering: who waited for something of a peer that is gone hears of it.
     pub fn of_peer(&self, ws: &mut WatchSet, peer: &str) -> Snapshot {
         ws.depend_tables(&[Table::Peerings]);
-        if let Some(slot) = self.tables().peerings.catalogs.get(&join(&[peer])) {
+        // A catalog that never had a node leaves no trace in a snapshot. Ignore it, so that a restart does not change the index.
+        let catalog = self.tables().peerings.catalogs.get(&join(&[peer]));
+        if let Some(slot) = catalog.filter(|slot| slot.value.indexes.table(Table::Nodes) > 0) {
             return Snapshot::of(slot.value.clone());
         }
         let mut indexes = Indexes::default();

@@ -21,13 +21,18 @@
 //! | `gateways` | what is behind gateways, and what proxies say of the services that they call |
 //! | `peerings`, `imports` | other clusters, and what they let this one use |
 //! | `federation` | where the datacenters have their mesh gateways |
+//! | `cluster`, `hash` | the cluster version, and the hash that the replica check compares |
 //! | `command`, `records` | bytes of the log and of snapshots |
 //! | `radix`, `key`, `delays` | the persistent tree, composite keys, the clock of lock delays |
+
+// This crate runs in the simulation; see clippy.toml.
+#![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod acl;
 mod ca;
 mod catalog;
 mod checks;
+mod cluster;
 mod command;
 mod config_entries;
 mod coordinates;
@@ -36,6 +41,7 @@ mod federation;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateways;
+mod hash;
 mod health;
 mod imports;
 mod index;
@@ -64,8 +70,9 @@ mod ways_out;
 
 pub use acl::TokenFilter;
 pub use catalog::{MetaFilter, NodeWithServices};
+pub use cluster::{Checkpoint, UnsupportedVersion, version};
 pub use command::{Command, DecodeError, Outcome, kind};
-pub use records::{RestoreError, verify};
+pub use records::{RestoreError, cluster_version_of, verify};
 pub use store::{Snapshot, Store};
 pub use txn::{absent, is_write};
 pub use upstreams::{Unanswered, Used, Vain};

@@ -3,6 +3,7 @@
 //! Records of types that have no table here are kept as they came and written back unchanged in
 //! their place, so that a cluster can go through us without losing them.
 
+use super::cluster::{ClusterTables, Mismatches, UnsupportedVersion, version};
 use super::command::kind;
 use super::index::of_peer;
 use super::nodes::request_node;
@@ -43,6 +44,9 @@ pub enum RestoreError {
     /// The dump does not begin with its header.
     #[error("failed to decode the snapshot header: {0}")]
     Header(msgpack::Error),
+    /// The snapshot belongs to a cluster that is too new for this release.
+    #[error(transparent)]
+    Version(#[from] UnsupportedVersion),
     /// A record that only the enterprise edition knows.
     #[error("msg type <{0}> is a Consul Enterprise log entry. Consul CE cannot restore it")]
     Enterprise(u8),
@@ -103,6 +107,49 @@ struct Header {
     /// Here, because other makes pass over fields that they do not know, and not over records.
     #[serde(skip_serializing_if = "Option::is_none")]
     servers: Option<Arc<ServerSummary>>,
+    /// Absent for the base version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_version: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replica_mismatches: Option<Arc<Mismatches>>,
+}
+
+impl Header {
+    fn of(tables: &Tables) -> Header {
+        Header {
+            last_index: tables.last_index,
+            servers: tables.servers.clone(),
+            cluster_version: Some(tables.cluster.version).filter(|cluster| *cluster > version::BASE),
+            replica_mismatches: tables.cluster.mismatches.clone(),
+        }
+    }
+
+    fn read(input: &mut impl BufRead) -> Result<Header, RestoreError> {
+        let mut record = Vec::with_capacity(1024);
+        msgpack::read_value(input, &mut record)?;
+        msgpack::from_slice(&record).map_err(RestoreError::Header)
+    }
+
+    fn cluster_version(&self) -> u32 {
+        self.cluster_version.unwrap_or_default().max(version::BASE)
+    }
+}
+
+/// Where a dump comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// A Raft snapshot of this cluster. This release must support its cluster version.
+    Raft,
+    /// An archive that an operator restores. The leader has checked its version, and all servers must treat it alike.
+    Operator,
+}
+
+/// Returns the version of the cluster that wrote a dump. Reads only the header.
+///
+/// # Errors
+/// The header cannot be read.
+pub fn cluster_version_of(state_bin: &mut dyn Read) -> Result<u32, RestoreError> {
+    Ok(Header::read(&mut BufReader::new(state_bin))?.cluster_version())
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -118,7 +165,11 @@ struct Sink<'a> {
     record: Vec<u8>,
 }
 
-impl Sink<'_> {
+impl<'a> Sink<'a> {
+    fn new(out: &'a mut dyn Write) -> Sink<'a> {
+        Sink { out: BufWriter::with_capacity(1 << 18, out), record: Vec::with_capacity(1024) }
+    }
+
     fn put<T: Serialize + ?Sized>(&mut self, kind: Option<u8>, value: &T) -> io::Result<()> {
         self.record.clear();
         self.record.extend(kind);
@@ -139,19 +190,31 @@ impl Sink<'_> {
 
 /// Writes the dump.
 pub fn write(tables: &Tables, out: &mut dyn Write) -> io::Result<()> {
-    let mut sink = Sink { out: BufWriter::with_capacity(1 << 18, out), record: Vec::with_capacity(1024) };
-    sink.put(None, &Header { last_index: tables.last_index, servers: tables.servers.clone() })?;
-    for kind in ORDER {
-        write_table(tables, kind, &mut sink)?;
-        for record in tables.opaque.get(&kind).into_iter().flatten() {
-            sink.raw(kind, record)?;
-        }
-    }
-    match tables.opaque.get(&kind::CHUNKING).and_then(|records| records.last()) {
-        Some(chunks) => sink.raw(kind::CHUNKING, chunks)?,
-        None => sink.raw(kind::CHUNKING, &NO_CHUNKS)?,
-    }
+    let mut sink = Sink::new(out);
+    sections().try_for_each(|section| put_section(tables, section, &mut sink))?;
     sink.out.flush()
+}
+
+/// Returns the sections of a dump in order: `None` for the header, then the record types.
+pub fn sections() -> impl Iterator<Item = Option<u8>> {
+    std::iter::once(None).chain(ORDER.into_iter().chain([kind::CHUNKING]).map(Some))
+}
+
+/// Writes one of the [`sections`] of the dump.
+pub fn write_section(tables: &Tables, section: Option<u8>, out: &mut dyn Write) -> io::Result<()> {
+    let mut sink = Sink::new(out);
+    put_section(tables, section, &mut sink)?;
+    sink.out.flush()
+}
+
+fn put_section(tables: &Tables, section: Option<u8>, sink: &mut Sink) -> io::Result<()> {
+    let Some(kind) = section else { return sink.put(None, &Header::of(tables)) };
+    let opaque = tables.opaque.get(&kind).map_or(&[][..], Vec::as_slice);
+    if kind == kind::CHUNKING {
+        return sink.raw(kind, opaque.last().map_or(&NO_CHUNKS[..], |chunks| chunks));
+    }
+    write_table(tables, kind, sink)?;
+    opaque.iter().try_for_each(|record| sink.raw(kind, record))
 }
 
 fn write_table(tables: &Tables, kind: u8, sink: &mut Sink) -> io::Result<()> {
@@ -255,8 +318,8 @@ fn write_node(tables: &Tables, node: &Node, sink: &mut Sink) -> io::Result<()> {
 }
 
 /// Reads a dump into new tables.
-pub fn read(state_bin: &mut dyn Read) -> Result<Tables, RestoreError> {
-    let reader = walk(state_bin, |_| {})?;
+pub fn read(state_bin: &mut dyn Read, source: Source) -> Result<Tables, RestoreError> {
+    let reader = walk(state_bin, source, |_| {})?;
     let mut writer = reader.writer;
     let mut of_peers: BTreeMap<String, Vec<(String, Index)>> = BTreeMap::new();
     let mut own = Vec::new();
@@ -279,17 +342,24 @@ pub fn read(state_bin: &mut dyn Read) -> Result<Tables, RestoreError> {
 /// # Errors
 /// What a restore of it would meet.
 pub fn verify(state_bin: &mut dyn Read) -> Result<(), RestoreError> {
-    walk(state_bin, |reader| reader.writer = Writer::default()).map(drop)
+    walk(state_bin, Source::Raft, |reader| reader.writer = Writer::default()).map(drop)
 }
 
 /// Reads record by record. Making values of them takes as long as putting those into tables, so each is done by a thread of its own.
-fn walk(state_bin: &mut dyn Read, after_some: impl FnMut(&mut Reader) + Send) -> Result<Reader, RestoreError> {
+fn walk(
+    state_bin: &mut dyn Read,
+    source: Source,
+    after_some: impl FnMut(&mut Reader) + Send,
+) -> Result<Reader, RestoreError> {
     let mut input = BufReader::with_capacity(1 << 18, state_bin);
-    let mut record = Vec::with_capacity(1024);
-    msgpack::read_value(&mut input, &mut record)?;
-    let header: Header = msgpack::from_slice(&record).map_err(RestoreError::Header)?;
+    let header = Header::read(&mut input)?;
+    let version = header.cluster_version();
+    if source == Source::Raft {
+        UnsupportedVersion::check(version)?;
+    }
     let mut reader = Reader { writer: Writer::default(), last_index: header.last_index, indexes: Vec::new() };
     reader.writer.tables.servers = header.servers;
+    reader.writer.tables.cluster = ClusterTables { version, mismatches: header.replica_mismatches };
     let (rows, coming) = sync_channel(QUEUE);
     thread::scope(|scope| {
         let storing = scope.spawn(move || store(reader, coming, after_some));

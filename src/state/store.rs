@@ -1,7 +1,8 @@
 //! The store: applies batches, publishes roots, serves race-free reads.
 
+use super::cluster::{Checkpoint, ClusterTables};
 use super::delays::LockDelays;
-use super::records::{self, RestoreError};
+use super::records::{self, RestoreError, Source};
 use super::tables::{Tables, Writer};
 use super::watch::{Registry, WatchSet};
 use super::{Command, Outcome};
@@ -9,7 +10,9 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tribune_telemetry::limits;
 use tribune_types::txn::TxnRequest;
 use tribune_types::{Error, Index};
@@ -21,6 +24,9 @@ pub struct Store {
     writing: Mutex<()>,
     registry: Arc<Registry>,
     delays: Mutex<LockDelays>,
+    /// The newest checkpoint that has not been taken yet.
+    checkpoint: Mutex<Option<Checkpoint>>,
+    has_checkpoint: Notify,
 }
 
 impl Default for Store {
@@ -37,6 +43,8 @@ impl Store {
             writing: Mutex::default(),
             registry: Registry::new(),
             delays: Mutex::default(),
+            checkpoint: Mutex::default(),
+            has_checkpoint: Notify::new(),
         }
     }
 
@@ -80,18 +88,47 @@ impl Store {
         }
         let tables = Arc::new(writer.tables);
         self.registry.publish(&writer.touched, || self.root.store(tables));
+        if let Some(checkpoint) = writer.checkpoint {
+            *self.checkpoint.lock() = Some(checkpoint);
+            self.has_checkpoint.notify_one();
+        }
         outcomes
+    }
+
+    /// Waits until a [`Command::ReplicaCheck`] is applied and returns the state at its index. Only the newest checkpoint is retained,
+    /// and only one caller receives it.
+    pub async fn next_checkpoint(&self) -> Checkpoint {
+        loop {
+            let checkpoint = self.checkpoint.lock().take();
+            match checkpoint {
+                Some(checkpoint) => return checkpoint,
+                None => self.has_checkpoint.notified().await,
+            }
+        }
     }
 
     /// Replaces the whole state by a dump (`spec/snapshot.md` 3), all or nothing, and wakes every watcher.
     pub fn restore(&self, state_bin: &mut dyn io::Read) -> Result<(), RestoreError> {
-        let tables = records::read(state_bin).inspect_err(|error| {
+        self.replace(state_bin, Source::Raft)
+    }
+
+    /// Like [`Store::restore`], for an operator's archive. The cluster keeps its version, whatever wrote the archive. Recorded
+    /// mismatches are cleared, because every server now has the same state.
+    pub fn restore_archive(&self, state_bin: &mut dyn io::Read) -> Result<(), RestoreError> {
+        self.replace(state_bin, Source::Operator)
+    }
+
+    fn replace(&self, state_bin: &mut dyn io::Read, source: Source) -> Result<(), RestoreError> {
+        let mut tables = records::read(state_bin, source).inspect_err(|error| {
             if matches!(error, RestoreError::Io(error) if error.kind() == io::ErrorKind::FileTooLarge) {
                 limits::SNAPSHOT_RECORD.exceeded();
             }
         })?;
-        let tables = Arc::new(tables);
         let _writing = self.writing.lock();
+        if source == Source::Operator {
+            tables.cluster = ClusterTables { version: self.root.load().cluster.version, mismatches: None };
+        }
+        let tables = Arc::new(tables);
         self.delays.lock().clear();
         self.registry.publish_all(|| self.root.store(tables));
         Ok(())
@@ -115,6 +152,9 @@ impl Writer {
         self.index = index;
         self.time = command.time();
         self.tables.last_index = index.max(self.tables.last_index);
+        // A command proves that the cluster has its version. This repairs a state that went through a release from before there
+        // were versions, which omits the version from its snapshots.
+        self.raise_version(command.required_version());
         let outcome = match command {
             Command::Register(request) => self.change(|writer| writer.register(request).map(|()| Outcome::Done)),
             Command::Deregister(request) => {
@@ -159,6 +199,9 @@ impl Writer {
             Command::Import(request) => self.change(|writer| writer.import(request)),
             Command::FederationState(request) => self.apply_federation_state(request).map_err(Error::from),
             Command::Servers(summary) => Ok(self.set_servers(summary)),
+            Command::ClusterVersion(version) => Ok(self.raise_version(*version)),
+            Command::ReplicaCheck(nonce) => Ok(self.take_checkpoint(nonce)),
+            Command::ReplicaMismatches(servers) => Ok(self.set_mismatches(servers)),
             Command::Ignored(_) => Ok(Outcome::Done),
         };
         outcome.unwrap_or_else(Outcome::Error)

@@ -74,6 +74,8 @@ pub struct Tables {
     pub autopilot: Option<Arc<AutopilotConfig>>,
     /// How the servers are.
     pub servers: Option<Arc<ServerSummary>>,
+    /// The cluster version and the results of replica checks.
+    pub cluster: super::cluster::ClusterTables,
     /// Access control.
     pub acl: super::acl::AclTables,
     /// The certificate authority.
@@ -109,13 +111,15 @@ pub struct Writer {
     pub peer: String,
     /// Lock delays of keys whose session ended.
     pub delays: Vec<(Arc<DirEntry>, GoDuration)>,
+    /// The state at the last replica check among the commands.
+    pub checkpoint: Option<super::Checkpoint>,
 }
 
 impl Writer {
     /// One that has changed nothing of these tables yet.
     pub fn over(tables: Tables) -> Writer {
-        let (index, time, touched, peer, delays) = Default::default();
-        Writer { tables, index, time, touched, peer, delays }
+        let (index, time, touched, peer, delays, checkpoint) = Default::default();
+        Writer { tables, index, time, touched, peer, delays, checkpoint }
     }
 
     /// A table changed.

@@ -27,6 +27,7 @@ pub mod prepared_query;
 pub mod query;
 pub mod quote;
 pub mod rare;
+pub mod replicas;
 pub mod requests;
 pub mod same;
 pub mod secret;

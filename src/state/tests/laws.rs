@@ -208,4 +208,15 @@ proptest! {
         prop_assert_eq!(dump(&again), dump(&one));
         prop_assert_eq!(again.snapshot().usage(), one.snapshot().usage());
     }
+
+    #[test]
+    fn the_hash_does_not_depend_on_where_a_server_loaded_a_snapshot(commands in catalog_commands(), cut in 0..50usize) {
+        let batch: Vec<_> = commands.into_iter().enumerate().map(|(at, command)| (at as Index + 10, command)).collect();
+        let (before, after) = batch.split_at(cut.min(batch.len()));
+        let replayed = Store::new();
+        replayed.apply(before);
+        let restarted = snapshots::restored(&snapshots::dump(&replayed));
+        prop_assert_eq!(restarted.apply(after), replayed.apply(after));
+        prop_assert_eq!(restarted.snapshot().hash(), replayed.snapshot().hash());
+    }
 }

@@ -4,6 +4,7 @@ mod acl;
 mod bounds;
 mod ca;
 mod catalog;
+mod cluster;
 mod kv;
 mod laws;
 mod peerings;

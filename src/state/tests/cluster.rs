@@ -1,0 +1,102 @@
+//! The cluster version, checkpoints and the state hash.
+
+use super::snapshots::{acl_archive, dump, restored};
+use super::*;
+use futures::FutureExt;
+use tribune_peering::Peering;
+use tribune_peering::requests::{ImportRequest, PeeringWrite};
+use tribune_types::replicas::ReplicaMismatch;
+
+fn mismatch() -> Command {
+    Command::ReplicaMismatches(vec![ReplicaMismatch { node: "n2".into(), ..Default::default() }])
+}
+
+#[test]
+fn the_hash_names_the_table_that_differs() {
+    let hash = |value| {
+        let mut scene = Scene::new();
+        scene.done(with_service("n", service("web")));
+        scene.done(set("k", value));
+        scene.store.snapshot().hash()
+    };
+    assert_eq!(hash("a"), hash("a"));
+    let (a, b) = (hash("a"), hash("b"));
+    assert_ne!(a.total, b.total);
+    let differing: Vec<_> = a.tables.keys().filter(|name| a.tables[*name] != b.tables[*name]).collect();
+    assert_eq!(differing, ["kv"]);
+}
+
+#[test]
+fn the_hash_survives_a_snapshot() {
+    let mut scene = Scene { store: restored(&acl_archive()), index: 1000 };
+    scene.done(Command::ClusterVersion(version::REPLICA_CHECK));
+    scene.done(mismatch());
+    let restarted = restored(&dump(&scene.store)).snapshot();
+    assert_eq!(restarted.hash(), scene.store.snapshot().hash());
+    assert_eq!(restarted.cluster_version(), version::REPLICA_CHECK);
+    assert_eq!(restarted.replica_mismatches(&mut WatchSet::none()).1.len(), 1);
+}
+
+#[test]
+fn a_checkpoint_is_the_state_at_its_index_even_inside_a_batch() {
+    let check = || Command::ReplicaCheck("nonce".into());
+    let (batched, single) = (Store::new(), Store::new());
+    let outcomes = batched.apply(&[(10, set("k", "a")), (11, check()), (12, set("k", "b"))]);
+    assert_eq!(outcomes[1], Outcome::Number(11));
+    single.apply(&[(10, set("k", "a")), (11, check())]);
+    let checkpoint = batched.next_checkpoint().now_or_never().expect("a checkpoint");
+    assert_eq!((checkpoint.nonce.as_str(), checkpoint.state.hash()), ("nonce", single.snapshot().hash()));
+    assert!(batched.next_checkpoint().now_or_never().is_none(), "the store no longer pins that state");
+}
+
+#[test]
+fn the_version_never_decreases_and_follows_from_the_commands() {
+    let mut scene = Scene::new();
+    assert_eq!(scene.store.snapshot().cluster_version(), version::BASE);
+    scene.done(mismatch());
+    scene.done(Command::ClusterVersion(version::BASE));
+    assert_eq!(scene.store.snapshot().cluster_version(), version::REPLICA_CHECK);
+}
+
+#[test]
+fn restoring_an_archive_keeps_the_version_and_clears_mismatches() {
+    let mut scene = Scene::new();
+    scene.done(mismatch());
+    let newer = dump(&scene.store);
+    for archive in [acl_archive(), newer.clone()] {
+        scene.done(mismatch());
+        scene.store.restore_archive(&mut &archive[..]).expect("restores");
+        let state = scene.store.snapshot();
+        assert_eq!(state.cluster_version(), version::REPLICA_CHECK);
+        assert_eq!(state.replica_mismatches(&mut WatchSet::none()).1, []);
+    }
+    let older = Store::new();
+    older.restore_archive(&mut &newer[..]).expect("restores");
+    assert_eq!(older.snapshot().cluster_version(), version::BASE);
+}
+
+#[test]
+fn a_snapshot_of_a_newer_cluster_is_rejected() {
+    let newer = version::SUPPORTED.max + 1;
+    let mut scene = Scene::new();
+    scene.done(Command::ClusterVersion(newer));
+    let snapshot = dump(&scene.store);
+    assert_eq!(cluster_version_of(&mut &snapshot[..]).expect("a header"), newer);
+    assert_eq!(cluster_version_of(&mut &acl_archive()[..]).expect("a header"), version::BASE);
+    let error = Store::new().restore(&mut &snapshot[..]).expect_err("too new");
+    assert!(matches!(error, RestoreError::Version(UnsupportedVersion { cluster, .. }) if cluster == newer));
+}
+
+#[test]
+fn an_empty_import_has_the_same_index_after_a_restart() {
+    let mut scene = Scene::new();
+    let peering = Peering { id: "id".into(), name: "east".into(), ..Default::default() };
+    scene.done(Command::Peering(Box::new(PeeringWrite { peering, ..Default::default() })));
+    let import = ImportRequest { peer_id: "id".into(), service: "web".into(), ..Default::default() };
+    scene.done(Command::Import(Box::new(import)));
+    let index = |store: &Store| {
+        let ws = &mut WatchSet::none();
+        store.snapshot().of_peer(ws, "east").services(ws, &MetaFilter::new()).0
+    };
+    assert_eq!(index(&restored(&dump(&scene.store))), index(&scene.store));
+}
