@@ -4,7 +4,6 @@
 //! A short round runs with the other tests. A long one: `TRIBUNE_FAULT_SECONDS=300 cargo test --test it faults::`;
 //! `TRIBUNE_FAULT_SEED=n` repeats the faults and choices of a run (not the scheduling of the machine).
 
-use crate::linearizability::{self, Event, MAX_PER_KEY, Operation, Value};
 use crate::support::cluster::*;
 use crate::support::network::{self, Network};
 use crate::support::*;
@@ -15,6 +14,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use tribune_simulation::linearizability::{self, Event, MAX_PER_KEY, Operation, Value};
 
 /// Clients at work.
 const CLIENTS: usize = 6;
