@@ -7,6 +7,7 @@ mod tests;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tribune_config::{GossipConfig, RuntimeConfig};
 use tribune_gossip::{Detour, Logger, Member, MergeCheck, Pool, PoolConfig, Timing};
 use tribune_rpc::{Gateways, ServerAddress};
@@ -17,6 +18,10 @@ pub(super) use tags::tags;
 
 /// Slots of the event channel of a client agent; a server has the pool's own number.
 const CLIENT_EVENTS: usize = 256;
+
+/// Head start of `retry_join` over the gossip snapshot. A client agent stays in the first cluster it meets, and after a move
+/// its snapshot still lists the old one.
+const RETRY_JOIN_HEAD_START: Duration = Duration::from_secs(3);
 
 /// Settings of the pool of the datacenter.
 ///
@@ -31,6 +36,11 @@ pub(super) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
         tags: tags(config, node_id),
         timing: timing(Timing::lan(), &config.gossip_lan),
         snapshot_path: file(config, "serf/local.snapshot"),
+        rejoin_delay: if config.server || config.join.retry_join.is_empty() {
+            Duration::ZERO
+        } else {
+            RETRY_JOIN_HEAD_START
+        },
         reconnect_timeout: config.reconnect_timeout.to_std(),
         allowed_cidrs: config.serf_lan_allowed_cidrs.clone(),
         merge_check: Some(lan_check(config)),

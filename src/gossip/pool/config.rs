@@ -39,6 +39,8 @@ pub struct PoolConfig {
     pub snapshot_path: Option<PathBuf>,
     /// Join the recorded members even after a leave.
     pub rejoin_after_leave: bool,
+    /// How long the recorded members are left alone so that another join can succeed first.
+    pub rejoin_delay: Duration,
     /// Age at which a failed member is forgotten.
     pub reconnect_timeout: Duration,
     /// Age at which a member that left is forgotten.
@@ -86,6 +88,7 @@ impl PoolConfig {
             compression: true,
             snapshot_path: None,
             rejoin_after_leave: false,
+            rejoin_delay: Duration::ZERO,
             reconnect_timeout: Duration::from_secs(72 * 3600),
             tombstone_timeout: Duration::from_secs(24 * 3600),
             allowed_cidrs: Vec::new(),

@@ -145,10 +145,10 @@ impl Driver {
 
     /// Carries out what the core wants and publishes what it knows.
     pub fn flush(&mut self) {
-        if self.serf.take_changed() {
-            self.shared.publish(self.serf.members().cloned().collect());
-        }
         loop {
+            if self.serf.take_changed() {
+                self.shared.publish(self.serf.members().cloned().collect());
+            }
             let wanted: Vec<serf::Output> = self.serf.outputs().collect();
             let wired: Vec<swim::Output> = self.swim.outputs().collect();
             if wanted.is_empty() && wired.is_empty() {
@@ -193,6 +193,12 @@ impl Driver {
                     // The next round tries again.
                     let _ = super::join::join_one(&streams, &address, default_port).await;
                 });
+            }
+            serf::Output::Evict(name) => self.swim.evict(self.now(), &name, &mut self.serf),
+            // An alive message after the start of a leave would contradict it.
+            serf::Output::TagsChanged if *self.shared.state.borrow() != PoolState::Alive => {}
+            serf::Output::TagsChanged => {
+                self.swim.update_meta(self.now(), &mut self.serf);
             }
             serf::Output::ConflictLost => drop(self.shared.state.send_replace(PoolState::Shutdown)),
         }
@@ -315,6 +321,19 @@ impl Driver {
     pub fn job(&mut self, job: Job) {
         if self.jobs.try_send(job).is_err() {
             self.shared.config.log.warn(Layer::Serf, format_args!("the disk is behind: a record is lost"));
+        }
+    }
+
+    /// Removes those of `names` from the snapshot that are not in the cluster this node has joined, so that a later start does
+    /// not lead back to a cluster it was moved from.
+    pub fn forget_unknown(&mut self, names: Vec<String>) {
+        if !self.serf.knows_cluster() {
+            return;
+        }
+        for name in names {
+            if self.serf.member(&name).is_none() {
+                self.job(Job::Record(Record::NotAlive(name)));
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 use super::address::{JoinAddress, display};
 use super::stream::Streams;
 use crate::serf::Layer;
+use crate::swim::{Dial, Exchange};
 
 /// Joins everybody behind one text; returns how many worked, and what went wrong with the others.
 pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -> (usize, Vec<String>) {
@@ -22,11 +23,20 @@ pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -
     let (mut joined, mut errors) = (0, Vec::new());
     for to in found {
         let name = address.name.clone();
-        let dial = match streams.link.run(move |driver| driver.join_dial(to, name.as_deref())).await {
-            Ok(dial) => dial,
+        let planned =
+            streams.link.run(move |driver| (driver.join_dial(to, name.as_deref()), driver.serf.knows_cluster()));
+        let (dial, needs_preflight) = match planned.await {
+            Ok(planned) => planned,
             Err(error) => return (joined, vec![error.text]),
         };
-        match streams.dial(dial).await {
+        let join = async {
+            // A Consul agent merges whatever a join sends, so its members are checked first.
+            if needs_preflight {
+                streams.dial(Dial { exchange: Exchange::Preflight, ..dial.clone() }).await?;
+            }
+            streams.dial(dial).await
+        };
+        match join.await {
             Ok(()) => joined += 1,
             Err(error) => {
                 let text = format!("Failed to join {to}: {error}");

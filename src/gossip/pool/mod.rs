@@ -278,6 +278,17 @@ impl Pool {
         })
     }
 
+    /// Announces the ID of this server's Raft cluster, and rejects members of other clusters in its datacenter from now on.
+    ///
+    /// # Errors
+    /// The pool is shut down.
+    pub fn set_cluster_id(&self, id: String) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.core(move |driver| {
+            driver.serf.set_cluster_id(&id);
+            driver.flush();
+        }))
+    }
+
     /// Tells every member something.
     ///
     /// # Errors

@@ -19,12 +19,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tribune_env::spawn_blocking;
 use tribune_types::error::{Error, Result};
 
 /// Time between two rounds of looking for the members of the last life, in probes.
 const REJOIN_PROBES: u32 = 30;
+
+/// How many recorded members are tried by a node that has already joined a pool.
+const REJOIN_ATTEMPTS_WHEN_JOINED: usize = 3;
 
 /// Work that may wait for the disk.
 const MAX_JOBS: usize = 16384;
@@ -164,13 +167,25 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
     }
     known.shuffle(&mut tribune_env::rng());
     let (shared, mut state) = (Arc::clone(shared), shared.state.subscribe());
+    let names: Vec<String> = last.alive.keys().cloned().collect();
     let pause = shared.config.timing.probe_interval * REJOIN_PROBES;
     let search = async move {
         let (streams, port) = (&shared.streams, shared.address.port());
         let alone = || shared.members.load().iter().filter(|member| member.is_alive()).count() < 2;
+        if !shared.config.rejoin_delay.is_zero() {
+            let mut changes = shared.changes.subscribe();
+            if timeout(shared.config.rejoin_delay, changes.wait_for(|_| !alone())).await.is_ok() {
+                // This only fails when the pool is shutting down.
+                let _ = streams.link.run(move |driver| driver.forget_unknown(names)).await;
+            }
+        }
+        // The first round runs in any case: it reunites a pool that was split, and reports a move between clusters.
         let mut first = true;
-        while alone() {
-            for text in &known {
+        while first || alone() {
+            for (attempt, text) in known.iter().enumerate() {
+                if attempt >= REJOIN_ATTEMPTS_WHEN_JOINED && !alone() {
+                    return;
+                }
                 let say = if first { Logger::info } else { Logger::debug };
                 say(streams.log, Layer::Serf, format_args!("Attempting re-join to previously known node: {text}"));
                 if join_one(streams, text, port).await.0 > 0 {
@@ -178,7 +193,7 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
                     return;
                 }
             }
-            if std::mem::take(&mut first) {
+            if std::mem::take(&mut first) && alone() {
                 let text = format_args!("Failed to re-join any previously known node, trying again every {pause:?}");
                 streams.log.warn(Layer::Serf, text);
             }

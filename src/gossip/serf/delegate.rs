@@ -3,7 +3,7 @@
 use super::message::{self, MAX_MESSAGE, MessageKind, QueryResponse, RelayHeader};
 use super::{Layer, Output, Serf, identity, members};
 use crate::coordinate;
-use crate::swim::{self, Delegate, Node, Place, Time};
+use crate::swim::{self, Delegate, Node, Place, Rejection, Time};
 use bytes::Bytes;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -148,6 +148,7 @@ impl Delegate for Serf {
 
     fn admit(&self, node: &Node) -> Result<(), String> {
         let candidate = members::candidate(node);
+        self.check_cluster(&candidate).map_err(|rejection| rejection.reason)?;
         self.refuse_own_id(&candidate)?;
         self.settings.merge_check.as_ref().map_or(Ok(()), |check| check(&[candidate]))
     }
@@ -160,14 +161,28 @@ impl Delegate for Serf {
         self.refuse_copies(&candidates)
     }
 
+    fn review(&mut self, now: Time, live: &mut dyn Iterator<Item = Node>) -> Result<(), Rejection> {
+        self.review_clusters(now, live)
+    }
+
+    fn rejected(&mut self, now: Time, claimed: &Node, known: Option<&Node>) -> bool {
+        self.alive_rejected(now, claimed, known)
+    }
+
+    fn supersedes(&self, gone: &Node, claimed: &Node) -> bool {
+        gone.meta != claimed.meta && members::candidate(gone).is_foreign_to(&members::candidate(claimed))
+    }
+
     fn ack_payload(&self) -> Bytes {
-        match &self.coordinates {
-            Some(client) => coordinate::encode_payload(client.coordinate()).into(),
-            None => Bytes::new(),
-        }
+        // Consul logs an error for a payload that does not start with a coordinate.
+        let Some(client) = &self.coordinates else { return Bytes::new() };
+        let mut payload = coordinate::encode_payload(client.coordinate());
+        self.append_cluster_id(&mut payload);
+        payload.into()
     }
 
     fn ping_done(&mut self, _: Time, node: &Node, rtt: Duration, payload: &[u8]) {
+        self.check_ack(node, payload);
         let Some(client) = &mut self.coordinates else { return };
         if payload.is_empty() {
             return;

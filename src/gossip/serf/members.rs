@@ -85,6 +85,7 @@ impl Serf {
         let record = Record { member: Arc::clone(&member), status_ltime, left_at: None };
         self.members.insert(member.name.clone(), record);
         self.changed = true;
+        self.track_cluster(&member);
         self.event(Event::Join(vec![member]));
     }
 
@@ -111,6 +112,7 @@ impl Serf {
         };
         self.settings.log.info(Layer::Serf, format_args!("{name}: {} {}", member.name, member.address));
         self.count(metric);
+        self.track_cluster(&member);
         self.event(event);
     }
 
@@ -121,6 +123,7 @@ impl Serf {
         self.changed = true;
         self.count("serf.member.update");
         self.settings.log.info(Layer::Serf, format_args!("EventMemberUpdate: {}", member.name));
+        self.track_cluster(&member);
         self.event(Event::Update(vec![member]));
     }
 
@@ -249,6 +252,7 @@ impl Serf {
             coordinates.forget(name);
         }
         self.changed = true;
+        self.untrack_cluster(name);
         self.event(Event::Reap(vec![record.member]));
     }
 

@@ -6,6 +6,7 @@
 
 mod buffer;
 mod clock;
+mod cluster;
 mod delegate;
 mod event;
 mod filter;
@@ -24,6 +25,7 @@ mod tests;
 pub mod user_events;
 
 pub use clock::LamportClock;
+pub use cluster::CLUSTER_CONFLICT_REMEDY;
 pub use event::{Event, IncomingQuery, UserEvent};
 pub use log::{Layer, Logger};
 pub use member::{Member, MemberStatus, Tags};
@@ -34,6 +36,7 @@ use crate::coordinate;
 use crate::swim::{BroadcastId, Broadcasts, Place, Time};
 use buffer::{EventBuffer, QueryBuffer};
 use bytes::Bytes;
+use cluster::Clusters;
 use keys::KeyOperation;
 use members::{Intent, Record};
 use message::QueryKey;
@@ -85,6 +88,10 @@ pub enum Output {
     Reconnect(String),
     /// Another node has our name, and the pool knows that one.
     ConflictLost,
+    /// Mark this member as failed: it belongs to another cluster.
+    Evict(String),
+    /// This layer changed the local tags, which the failure detector must announce.
+    TagsChanged,
 }
 
 /// Where the clocks start: all zero, or at the times of a snapshot.
@@ -120,6 +127,7 @@ pub struct Serf {
     intents: HashMap<String, Intent>,
     prunes: Vec<(Time, String)>,
     changed: bool,
+    clusters: Clusters,
 
     events: EventBuffer,
     queries: QueryBuffer,
@@ -166,6 +174,7 @@ impl Serf {
             intents: HashMap::new(),
             prunes: Vec::new(),
             changed: true,
+            clusters: Clusters::default(),
             events: EventBuffer::starting_at(start(clocks.event)),
             queries: QueryBuffer::starting_at(start(clocks.query)),
             asked: HashMap::new(),
@@ -230,7 +239,8 @@ impl Serf {
     ///
     /// # Errors
     /// They are too long.
-    pub fn set_tags(&mut self, tags: Tags) -> Result<(), String> {
+    pub fn set_tags(&mut self, mut tags: Tags) -> Result<(), String> {
+        self.keep_cluster_tags(&mut tags);
         self.meta = tags::encode(&tags)?;
         self.settings.tags = tags;
         Ok(())
@@ -257,6 +267,7 @@ impl Serf {
         if now >= self.next_reap {
             self.next_reap = now + self.settings.reap_interval;
             self.reap(now);
+            self.expire_conflict(now);
         }
         if now >= self.next_reconnect {
             self.next_reconnect = now + self.settings.reconnect_interval;

@@ -2,7 +2,21 @@
 
 use super::{Node, Time};
 use bytes::Bytes;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
+
+/// Why a remote member list must not be merged.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct Rejection {
+    /// Name of the member that caused it.
+    pub name: Arc<str>,
+    /// Gossip address of that member.
+    pub address: SocketAddr,
+    /// Message for the log and for the remote side.
+    pub reason: String,
+}
 
 /// The layer above a [`Swim`](super::Swim). Every call happens inside a call of the core, on the caller's thread.
 pub trait Delegate {
@@ -49,6 +63,25 @@ pub trait Delegate {
 
     /// May all these be in our pool? Asked for an exchange that joins; an error refuses the exchange.
     fn admit_merge(&self, nodes: &[Node]) -> Result<(), String>;
+
+    /// Checks the live members of every remote push/pull state. On an error nothing is merged, and our state is not sent in response.
+    fn review(&mut self, now: Time, live: &mut dyn Iterator<Item = Node>) -> Result<(), Rejection> {
+        let _ = (now, live);
+        Ok(())
+    }
+
+    /// Called after [`Delegate::admit`] rejected `claimed`. `known` is the live member with that name and address, if any; the
+    /// result is whether to suspect it.
+    fn rejected(&mut self, now: Time, claimed: &Node, known: Option<&Node>) -> bool {
+        let _ = (now, claimed, known);
+        false
+    }
+
+    /// Returns whether `claimed` replaces a dead or departed member regardless of incarnation numbers and addresses.
+    fn supersedes(&self, gone: &Node, claimed: &Node) -> bool {
+        let _ = (gone, claimed);
+        false
+    }
 
     /// Payload of our answers to direct pings (our coordinate).
     fn ack_payload(&self) -> Bytes;

@@ -1,7 +1,7 @@
 //! Streams: full exchanges, stream pings, user messages (`spec/gossip.md` 2.9, 3.10).
 
 use super::noise::Problem;
-use super::{Answer, Config, Delegate, Dial, Exchange, Node, Output, State, Swim, Time, Versions, figures};
+use super::{Answer, Config, Delegate, Dial, Exchange, Node, Output, Rejection, State, Swim, Time, Versions, figures};
 use crate::wire::{self, AddressBytes, Alive, Dead, Failure, Member, Message, Ping, PushPull, StreamMessage, Suspect};
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -25,6 +25,7 @@ impl Swim {
         figures::TCP_CONNECT.add(1);
         let request = match exchange {
             Exchange::PushPull { join } => self.full_state(*join, d),
+            Exchange::Preflight => wire::push_pull(false, std::iter::empty(), &[]),
             Exchange::Ping { seq, node } => {
                 let source = AddressBytes::new(self.config.advertise.ip());
                 Message::Ping(Ping {
@@ -56,7 +57,11 @@ impl Swim {
             (_, Err(error)) => Err(error),
             (_, Ok(StreamMessage::Failure(error))) => Err(format!("remote error: {error}")),
             (Exchange::PushPull { join }, Ok(StreamMessage::PushPull(state))) => {
-                self.merge_state(now, &state, *join, d)
+                let reviewed = self.review(now, &state, d).map_err(|rejection| rejection.reason);
+                reviewed.and_then(|()| self.merge_state(now, &state, *join, d))
+            }
+            (Exchange::Preflight, Ok(StreamMessage::PushPull(state))) => {
+                self.review(now, &state, d).map_err(|rejection| self.notify_rejected(now, rejection))
             }
             (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: answered })) if *seq == answered => {
                 self.stream_ack(*seq);
@@ -69,7 +74,7 @@ impl Swim {
         };
         if let Err(error) = &result {
             let (level, text) = match exchange {
-                Exchange::PushPull { join: true } => return result,
+                Exchange::PushPull { join: true } | Exchange::Preflight => return result,
                 Exchange::PushPull { .. } => (Level::ERROR, format!("Push/Pull with {to} failed: {error}")),
                 Exchange::Ping { node, .. } => (Level::WARN, format!("Failed fallback TCP ping of {node}: {error}")),
                 Exchange::User(_) => (Level::ERROR, format!("Failed to send a user message to {to}: {error}")),
@@ -103,10 +108,16 @@ impl Swim {
         d: &mut dyn Delegate,
     ) -> Answer {
         let answer = match message {
-            Ok(StreamMessage::PushPull(state)) => {
-                let reply = self.full_state(state.join, d);
-                Answer { reply: Some(reply), merge: Some(Box::new(state)) }
-            }
+            Ok(StreamMessage::PushPull(state)) => match self.review(now, &state, d) {
+                Ok(()) => Answer { reply: Some(self.full_state(state.join, d)), merge: Some(Box::new(state)) },
+                // A Consul agent would merge our state, whatever we think of its own.
+                Err(Rejection { reason, .. }) => {
+                    self.complain(now, Level::ERROR, (Problem::Merge, from.ip()), || {
+                        format!("Failed push/pull merge: {reason} from={from}")
+                    });
+                    Answer { reply: Some(Message::Failure(Failure { error: &reason }).encode()), merge: None }
+                }
+            },
             Ok(StreamMessage::Ping { seq, node }) if node.is_empty() || *node == *self.name => {
                 Answer { reply: Some(Message::Ack(wire::Ack { seq, payload: &[] }).encode()), merge: None }
             }
@@ -146,6 +157,22 @@ impl Swim {
             error => Some(Message::Failure(Failure { error: &error.to_string() }).encode()),
         };
         Answer { reply, merge: None }
+    }
+
+    fn review(&self, now: Time, state: &PushPull, d: &mut dyn Delegate) -> Result<(), Rejection> {
+        let nodes = state.members().filter_map(|row| node_of(&row, &self.config, now).ok());
+        d.review(now, &mut nodes.filter(|node| !node.state.is_gone()))
+    }
+
+    /// Sends a join to the member that failed a preflight, and returns the reason of the failure.
+    ///
+    /// That member rejects the join for the same reason, so its side learns of the attempt too.
+    fn notify_rejected(&mut self, now: Time, Rejection { name, address, reason }: Rejection) -> String {
+        if self.config.allows(address.ip()) {
+            let (exchange, deadline) = (Exchange::PushPull { join: true }, now + self.config.timing.stream_timeout);
+            self.outputs.push(Output::Dial(Dial { to: address, name: Some(name), exchange, deadline }));
+        }
+        reason
     }
 
     fn full_state(&mut self, join: bool, d: &mut dyn Delegate) -> Vec<u8> {

@@ -31,7 +31,7 @@ mod tests;
 mod timers;
 
 pub use config::{Config, Timing, VERSIONS, Versions};
-pub use delegate::Delegate;
+pub use delegate::{Delegate, Rejection};
 pub use node::{Node, Place, State};
 pub use queue::{BroadcastId, Broadcasts};
 pub use suspicion::suspicion_timeout;
@@ -108,6 +108,8 @@ pub enum Exchange {
         /// We enter the pool.
         join: bool,
     },
+    /// A push/pull with an empty state, which lets the delegate review the remote members before a join reveals ours.
+    Preflight,
     /// Back-up of a probe.
     Ping {
         /// Number of the probe.

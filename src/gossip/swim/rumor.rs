@@ -51,6 +51,14 @@ impl Swim {
             self.complain(now, Level::WARN, (Problem::Unwanted, alive.node), || {
                 format!("ignoring alive message for '{}': {reason}", alive.node)
             });
+            let known = self.members.get(alive.node);
+            if d.rejected(
+                now,
+                &claimed,
+                known.filter(|known| known.address == claimed.address && !known.state.is_gone()),
+            ) {
+                self.suspect_now(now, alive.node);
+            }
             return;
         }
         match self.judge(now, own, &claimed, d) {
@@ -90,6 +98,9 @@ impl Swim {
             }
             return if claimed.incarnation == 0 { Verdict::Ignore } else { Verdict::Believe };
         };
+        if !own && known.state.is_gone() && d.supersedes(known, claimed) {
+            return Verdict::Believe;
+        }
         if moved {
             let reclaim = self.config.timing.dead_node_reclaim;
             let reclaimable = !reclaim.is_zero() && now.saturating_sub(known.since) > reclaim;
@@ -219,6 +230,26 @@ impl Swim {
         let suspicion = Suspicion::new(&self.config.timing, self.members.len(), now, suspect.from);
         self.timers.set(suspicion.deadline(), Timer::Suspicion(name.clone()));
         self.suspicions.insert(name, suspicion);
+    }
+
+    /// Suspects the current incarnation of a member.
+    fn suspect_now(&mut self, now: Time, name: &str) {
+        let Some(incarnation) = self.members.get(name).map(|node| node.incarnation) else { return };
+        self.suspect(now, &Suspect { incarnation, node: name, from: &self.name.clone() });
+    }
+
+    /// Marks a live member as dead. The others only hear a suspicion, which it can refute to those that still accept it.
+    pub fn evict(&mut self, now: Time, name: &str, d: &mut dyn Delegate) {
+        if *name == *self.name || self.members.get(name).is_none_or(|node| node.state.is_gone()) {
+            return;
+        }
+        self.suspect_now(now, name);
+        self.suspicions.remove(name);
+        let node = self.members.change(name, |node| {
+            node.state = State::Dead;
+            node.since = now;
+        });
+        d.left(now, node.expect("known above"));
     }
 
     /// A suspicion may be ripe.

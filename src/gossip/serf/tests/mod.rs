@@ -1,5 +1,6 @@
 //! The layer by itself: nodes come and go, messages arrive, time passes; what it does is read from its outputs.
 
+mod clusters;
 mod events;
 mod keys;
 mod members;
@@ -95,6 +96,8 @@ pub(super) fn told(serf: &mut Serf) -> Vec<String> {
             Output::Position { node, .. } => format!("position {node}"),
             Output::Reconnect(address) => format!("reconnect {address}"),
             Output::ConflictLost => "conflict lost".into(),
+            Output::Evict(name) => format!("evict {name}"),
+            Output::TagsChanged => "tags changed".into(),
         })
         .collect()
 }
