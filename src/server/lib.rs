@@ -172,6 +172,9 @@ impl Server {
                 // ends by itself when it is told to stop
                 tokio::spawn(port.serve(Arc::new(server.clone()), server.inner.stop_port.subscribe()));
             }
+            // before the caller can join anything
+            membership::cluster_tag::announce(&server).await;
+            server.spawn(membership::cluster_tag::keep_announced(server.clone()));
             server.spawn(leader::watch_leadership(server.clone()));
             server.spawn(sweep(server.clone()));
             server.spawn(gauges::report(server.clone()));

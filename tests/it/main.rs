@@ -87,6 +87,7 @@ mod sidecars;
 mod tls;
 mod tls_cluster;
 mod tls_commands;
+mod two_clusters;
 mod ui;
 mod ui_files;
 mod ui_keys;

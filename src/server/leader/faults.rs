@@ -1,6 +1,7 @@
 //! What cannot work in the mesh and between datacenters as it is set up. Logs of several machines tell it in pieces; the leader looks for it and
 //! has it told with the health of the servers.
 
+use crate::membership::cluster_tag;
 use crate::{RemoteServer, Server};
 use futures::future::join_all;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(super) async fn look(server: Server) {
             ((gateways, dead_ends), watch) = read();
         }
         let mut found: Vec<Fault> = own_name(&server).into_iter().collect();
+        found.extend(cluster_tag::conflicts(&server));
         found.extend(primary(&server).await);
         let others = server.router().other_datacenters();
         found.extend(join_all(others.iter().map(|other| reach(&server, other))).await.into_iter().flatten());

@@ -67,7 +67,13 @@ impl Members for GossipMembers {
             next.insert(member.name.clone(), (Arc::clone(member), translated));
         }
         *known = next;
-        members.iter().filter_map(|member| known[&member.name].1.clone()).collect()
+        // Members of another cluster may have been admitted before this server knew its own.
+        let local = self.pool.local();
+        members
+            .iter()
+            .filter(|member| !member.is_foreign_to(&local))
+            .filter_map(|member| known[&member.name].1.clone())
+            .collect()
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

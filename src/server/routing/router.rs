@@ -168,8 +168,8 @@ impl Router {
 
 /// The servers of the WAN pool that have not left.
 fn present(pool: &Pool) -> Vec<RemoteServer> {
-    let servers = pool.members();
-    let servers = servers.iter().filter_map(|gossiped| {
+    let (servers, local) = (pool.members(), pool.local());
+    let servers = servers.iter().filter(|gossiped| !gossiped.is_foreign_to(&local)).filter_map(|gossiped| {
         let member = Member::from_gossip(gossiped).filter(|member| member.status != MemberStatus::Left)?;
         Some(RemoteServer {
             address: member.server_address()?,
