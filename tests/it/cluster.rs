@@ -62,7 +62,7 @@ fn commands_show_the_cluster(cluster: &Cluster, leader: usize) {
         assert_eq!(row[6], "dc1");
     }
     let detailed = server.cli_ok(&["members", "-detailed"]);
-    for tag in ["role=consul", "dc=dc1", "port=8300", "expect=3", "raft_vsn=3", "wan_join_port=8302", "id="] {
+    for tag in ["role=consul", "dc=dc1", "port=8300", "expect=3", "raft_vsn=3", "wan_join_port=8302", ",id="] {
         assert_eq!(detailed.matches(tag).count(), 3, "{tag} in {detailed}");
     }
     let wan = server.cli_ok(&["members", "-wan"]);
