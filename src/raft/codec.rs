@@ -7,9 +7,13 @@
 //! | vote | version, term u64, candidate uuid, granted u8 |
 //! | entry | version, kind u8, log id, body to the end |
 //! | membership | count of voter sets u16, each: count u16, uuids; count of servers u16, each: uuid, address (u16 length) |
-//! | request | version, kind u8, body (see [`Request`]) |
+//! | request | stamp, version, kind u8, body (see [`Request`]) |
+//! | stamp | 2, uuid of the sender, cluster ID (nil for none); older versions send none |
+//! | fence | term u64, optional log id |
+//! | identity | version, cluster ID, flag u8 and fence, optional log id of the last recovery |
 
 use super::engine::{Entry, LogId, Membership, Payload, Proposal, ProposalKind, ServerNode, Vote, log_id, term_of};
+use super::identity::{Fence, Identity, Stamp};
 use super::restores::ArchiveId;
 use bytes::{Buf, BufMut, Bytes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +23,12 @@ use uuid::Uuid;
 
 /// Version of everything here.
 const VERSION: u8 = 1;
+
+/// First byte of a stamp. It takes the place of the version, so older servers respond with [`TOO_NEW`].
+const STAMP: u8 = 2;
+
+/// The error for an unknown version. Servers recognize older ones by it, so it must not change.
+pub(crate) const TOO_NEW: &str = "written by a version of this program that is too new";
 
 /// Bytes that are not what this module writes.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,8 +103,25 @@ impl Reader {
     pub fn version(&mut self) -> Decoded<()> {
         match self.u8()? {
             VERSION => Ok(()),
-            _ => Err(Malformed("written by a version of this program that is too new")),
+            _ => Err(Malformed(TOO_NEW)),
         }
+    }
+
+    fn cluster_id(&mut self) -> Decoded<Option<Uuid>> {
+        Ok(Some(self.uuid()?).filter(|id| !id.is_nil()))
+    }
+
+    fn fence(&mut self) -> Decoded<Fence> {
+        Ok(Fence { term: self.u64()?, last: self.optional_log_id()? })
+    }
+
+    /// Reads a stamp if one comes next.
+    pub fn stamp(&mut self) -> Decoded<Option<Stamp>> {
+        if self.0.first() != Some(&STAMP) {
+            return Ok(None);
+        }
+        self.0.advance(1);
+        Ok(Some(Stamp { server: self.uuid()?, cluster: self.cluster_id()? }))
     }
 
     fn end(&self) -> Decoded<()> {
@@ -107,11 +134,50 @@ pub(crate) fn put_log_id(out: &mut Vec<u8>, id: &LogId) {
     out.put_u64(id.index);
 }
 
-fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
+pub(crate) fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
     out.put_u8(id.is_some() as u8);
     if let Some(id) = id {
         put_log_id(out, id);
     }
+}
+
+fn put_cluster_id(out: &mut Vec<u8>, cluster: Option<Uuid>) {
+    out.put_u128(cluster.unwrap_or_default().as_u128());
+}
+
+fn put_fence(out: &mut Vec<u8>, fence: &Fence) {
+    out.put_u64(fence.term);
+    put_optional_log_id(out, fence.last.as_ref());
+}
+
+/// Returns `stamp` followed by `body`.
+pub(crate) fn stamped(stamp: Stamp, body: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(33 + body.len());
+    out.put_u8(STAMP);
+    out.put_u128(stamp.server.as_u128());
+    put_cluster_id(&mut out, stamp.cluster);
+    out.put_slice(body);
+    out.into()
+}
+
+/// Encodes an identity for the log store.
+pub(crate) fn encode_identity(identity: &Identity) -> Vec<u8> {
+    let mut out = vec![VERSION];
+    put_cluster_id(&mut out, identity.cluster);
+    out.put_u8(identity.fence.is_some() as u8);
+    put_fence(&mut out, &identity.fence.unwrap_or_default());
+    put_optional_log_id(&mut out, identity.recovered_at.as_ref());
+    out
+}
+
+/// Decodes the result of [`encode_identity`].
+pub(crate) fn decode_identity(bytes: Bytes) -> Decoded<Identity> {
+    let mut from = Reader(bytes);
+    from.version()?;
+    let (cluster, fenced, fence) = (from.cluster_id()?, from.u8()? == 1, from.fence()?);
+    let identity = Identity { cluster, fence: fenced.then_some(fence), recovered_at: from.optional_log_id()? };
+    from.end()?;
+    Ok(identity)
 }
 
 /// Appends a vote.
@@ -251,6 +317,12 @@ pub(crate) enum Request {
     Transfer(openraft::raft::TransferLeaderRequest<super::engine::TypeConfig>),
     /// 5: term, uuid of the leader, archive id; the archive of a restore is to be fetched from that leader.
     Hold { term: u64, leader: Uuid, archive: ArchiveId },
+    /// 6: queries whether the receiver is empty, a member of the sender's cluster, or foreign.
+    Probe,
+    /// 7: reserves an empty server for a bootstrap by the sender.
+    Reserve,
+    /// 8: nonce, cluster ID, fence; admits an empty server.
+    Admit { nonce: Uuid, cluster: Option<Uuid>, fence: Fence },
 }
 
 impl Request {
@@ -283,6 +355,14 @@ impl Request {
                 out.put_u128(leader.as_u128());
                 out.put_slice(&archive.encode());
             }
+            Request::Probe => out.put_u8(6),
+            Request::Reserve => out.put_u8(7),
+            Request::Admit { nonce, cluster, fence } => {
+                out.put_u8(8);
+                out.put_u128(nonce.as_u128());
+                put_cluster_id(&mut out, *cluster);
+                put_fence(&mut out, fence);
+            }
         }
         out.into()
     }
@@ -314,6 +394,9 @@ impl Request {
                 let archive = ArchiveId::decode(&archive).ok_or(Malformed("archive id"))?;
                 Request::Hold { term, leader, archive }
             }
+            6 => Request::Probe,
+            7 => Request::Reserve,
+            8 => Request::Admit { nonce: from.uuid()?, cluster: from.cluster_id()?, fence: from.fence()? },
             _ => return Err(Malformed("kind of request")),
         };
         from.end()?;
@@ -364,6 +447,14 @@ pub(crate) enum Response {
     Snapshot(Vote),
     /// 8: the archive is on disk.
     Holds,
+    /// 9: nonce; the server has no log and has not been admitted to the sender's cluster.
+    Empty { nonce: Uuid },
+    /// 10: cluster ID; the server belongs to another cluster than the sender.
+    Foreign { cluster: Uuid },
+    /// 11: cluster ID, term, last log id.
+    Member { cluster: Option<Uuid>, term: u64, last: Option<LogId> },
+    /// 12: the admission is on disk.
+    Admitted,
 }
 
 impl Response {
@@ -396,6 +487,21 @@ impl Response {
                 put_vote(&mut out, vote);
             }
             Response::Holds => out.put_u8(8),
+            Response::Empty { nonce } => {
+                out.put_u8(9);
+                out.put_u128(nonce.as_u128());
+            }
+            Response::Foreign { cluster } => {
+                out.put_u8(10);
+                out.put_u128(cluster.as_u128());
+            }
+            Response::Member { cluster, term, last } => {
+                out.put_u8(11);
+                put_cluster_id(&mut out, *cluster);
+                out.put_u64(*term);
+                put_optional_log_id(&mut out, last.as_ref());
+            }
+            Response::Admitted => out.put_u8(12),
         }
         out.into()
     }
@@ -419,6 +525,10 @@ impl Response {
             6 => Response::Transferring,
             7 => Response::Snapshot(get_vote(&mut from)?),
             8 => Response::Holds,
+            9 => Response::Empty { nonce: from.uuid()? },
+            10 => Response::Foreign { cluster: from.uuid()? },
+            11 => Response::Member { cluster: from.cluster_id()?, term: from.u64()?, last: from.optional_log_id()? },
+            12 => Response::Admitted,
             _ => return Err(Malformed("kind of response")),
         };
         from.end()?;

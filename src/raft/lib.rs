@@ -7,14 +7,14 @@
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
-use engine::{LogId, Proposal, ServerNode, StoredMembership, TypeConfig, term_of};
+use engine::{LogId, Proposal, StoredMembership, TypeConfig, term_of};
 use futures::future::BoxFuture;
 use log::LogStore;
 use machine::{Machine, Progress};
 use openraft::ServerState;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, InitializeError, RaftError as EngineError};
+use openraft::errors::{ClientWriteError, RaftError as EngineError};
 use parking_lot::Mutex;
 use restores::Restores;
 use snapshots::{Snapshots, StoredSnapshot};
@@ -31,6 +31,7 @@ use tribune_telemetry::metrics;
 use tribune_types::{Error, Index};
 use uuid::Uuid;
 
+mod admission;
 pub mod archive;
 mod clock;
 mod codec;
@@ -40,11 +41,13 @@ mod engine;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
+mod identity;
 mod log;
 mod machine;
 mod membership;
 mod memory_disk;
 mod net;
+mod peers;
 mod proposals;
 mod recovery;
 mod restores;
@@ -57,6 +60,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+pub use admission::Affiliation;
 pub use error::RaftError;
 pub use memory_disk::MemoryDisk;
 pub use net::{LentArchive, Transport};
@@ -171,7 +175,9 @@ struct Inner {
     /// One snapshot at a time.
     snapshotting: tokio::sync::Mutex<()>,
     leadership: watch::Sender<bool>,
-    cluster_id: watch::Sender<Option<Uuid>>,
+    local: Arc<identity::LocalIdentity>,
+    /// The same object as `transport`.
+    peers: Arc<peers::Peers>,
     /// Id of the leader as far as it is known.
     elected: watch::Sender<Option<String>>,
     /// A leader speaks again after nobody was known to lead.
@@ -214,25 +220,6 @@ impl Raft {
     /// Changes when snapshots are taken and what stays of the log, from now on.
     pub fn configure(&self, rules: SnapshotRules) {
         self.0.snapshot_rules.send_if_modified(|now| std::mem::replace(now, rules) != rules);
-    }
-
-    /// Forms a new cluster of these servers. Does nothing on a server that has any raft state; safe on several servers with
-    /// the same list.
-    pub fn bootstrap<'a>(&'a self, peers: &'a [Peer]) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            let mut nodes = BTreeMap::new();
-            for peer in peers.iter().filter(|peer| peer.voter) {
-                nodes.insert(parse_id(&peer.id)?, ServerNode { address: peer.address.clone() });
-            }
-            if self.0.engine.is_initialized().await.map_err(|error| Error::new(error.to_string()))? {
-                return Ok(());
-            }
-            match self.0.engine.initialize(nodes).await {
-                // another server of the same list was first and asked for a vote
-                Ok(()) | Err(EngineError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-                Err(error) => Err(Error::new(error.to_string())),
-            }
-        })
     }
 
     /// Appends a command and returns the result of applying it; the command is then on disk on a majority.
@@ -289,7 +276,7 @@ impl Raft {
 
     /// Returns the ID of the cluster that this server belongs to, or `None` until it has stored one.
     pub fn cluster_id(&self) -> watch::Receiver<Option<Uuid>> {
-        self.0.cluster_id.subscribe()
+        self.0.local.published.subscribe()
     }
 
     /// This server leads, and has been confirmed by a quorum lately.
@@ -423,7 +410,8 @@ impl Raft {
             ("state", state.to_owned()),
             ("term", self.term().to_string()),
         ];
-        figures.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+        let cluster_id = self.0.local.published.borrow().map(|id| ("cluster_id", id.to_string()));
+        figures.into_iter().chain(cluster_id).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
     /// Index and servers of the latest configuration.

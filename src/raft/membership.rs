@@ -1,13 +1,14 @@
 //! Changes of who takes part: servers are added and removed one at a time, and the leadership is handed over.
 
 use super::engine::ServerNode;
-use super::{LEADERSHIP_LOST, Metrics, Raft, parse_id, write_error};
+use super::{LEADERSHIP_LOST, Metrics, Peer, Raft, parse_id, write_error};
 use futures::future::BoxFuture;
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError as EngineError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 use tribune_types::Error;
 use uuid::Uuid;
@@ -23,15 +24,23 @@ impl Raft {
     pub fn remove_peer<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let unknown = || Error::new(format!("id {id:?} was not found in the Raft configuration"));
+            let changing = self.0.changing.lock().await;
             let peer = self.configuration().1.into_iter().find(|peer| peer.id == id).ok_or_else(unknown)?;
-            let doomed = BTreeSet::from([parse_id(id)?]);
-            let change =
-                if peer.voter { ChangeMembers::RemoveVoters(doomed) } else { ChangeMembers::RemoveNodes(doomed) };
-            self.change(change).await
+            self.remove_locked(&changing, &peer).await
         })
     }
 
-    /// Adds a server, or updates its address.
+    /// Removes a server while the caller holds the lock for configuration changes.
+    pub(crate) async fn remove_locked(&self, changing: &MutexGuard<'_, ()>, peer: &Peer) -> Result<(), Error> {
+        let ids = BTreeSet::from([parse_id(&peer.id)?]);
+        let change = if peer.voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
+        self.change_locked(changing, change).await?;
+        self.0.peers.remove(&peer.id);
+        Ok(())
+    }
+
+    /// Adds a server, or updates its address. It becomes a voter only once it has been admitted and
+    /// has replicated the current configuration.
     pub fn add_peer<'a>(&'a self, id: &'a str, address: &'a str, voter: bool) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let uuid = parse_id(id)?;
@@ -45,10 +54,26 @@ impl Raft {
             }
             let votes = self.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
             match (voter, votes) {
-                (true, false) => self.change(ChangeMembers::AddVoterIds(BTreeSet::from([uuid]))).await,
+                (true, false) => self.promote(uuid).await,
                 _ => Ok(()),
             }
         })
+    }
+
+    async fn promote(&self, id: Uuid) -> Result<(), Error> {
+        let caught_up = |metrics: &Metrics| {
+            let replicated = metrics.replication.as_ref().and_then(|replication| *replication.get(&id)?);
+            replicated >= *metrics.membership_config.log_id()
+        };
+        let behind = || Error::new(format!("server {id} has not caught up with the Raft log"));
+        // The admission needs the lock, so the wait comes first.
+        let wait = self.0.engine.wait(Some(self.0.config.election_limit() * 2));
+        wait.metrics(caught_up, "promotion").await.map_err(|_| behind())?;
+        let changing = self.0.changing.lock().await;
+        if !self.metrics(caught_up) || self.is_excluded(&id.to_string()) {
+            return Err(behind());
+        }
+        self.change_locked(&changing, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
     }
 
     /// Brings a change of the voters to its end that an earlier leader has begun.
@@ -63,9 +88,17 @@ impl Raft {
 
     /// Changes the configuration, one change after the other.
     pub(crate) async fn change(&self, change: ChangeMembers<Uuid, ServerNode>) -> Result<(), Error> {
+        self.change_locked(&self.0.changing.lock().await, change).await
+    }
+
+    /// Changes the configuration while the caller holds the lock for that.
+    pub(crate) async fn change_locked(
+        &self,
+        _changing: &MutexGuard<'_, ()>,
+        change: ChangeMembers<Uuid, ServerNode>,
+    ) -> Result<(), Error> {
         let (limit, pause) = CHANGE_LIMIT;
         let deadline = Instant::now() + limit;
-        let _one_at_a_time = self.0.changing.lock().await;
         loop {
             let changing = self.0.engine.change_membership(change.clone(), false);
             let changed = tokio::select! {
@@ -90,7 +123,9 @@ impl Raft {
             let target = self.metrics(|metrics| {
                 let voters: BTreeSet<Uuid> = metrics.membership_config.voter_ids().collect();
                 let replication = metrics.replication.iter().flatten();
-                let others = replication.filter(|(peer, _)| **peer != self.0.id && voters.contains(peer));
+                let others = replication.filter(|(peer, _)| {
+                    **peer != self.0.id && voters.contains(peer) && !self.is_excluded(&peer.to_string())
+                });
                 match id {
                     Some(id) => others.map(|(peer, _)| *peer).find(|peer| peer.to_string() == id),
                     None => others.max_by_key(|(_, stored)| **stored).map(|(peer, _)| *peer),

@@ -3,6 +3,7 @@
 use super::Peer;
 use super::codec::{self, Request, Response};
 use super::engine::{ServerNode, TypeConfig, Vote};
+use super::peers::{Fault, Peers};
 use super::snapshots::StoredSnapshot;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -64,7 +65,7 @@ impl Transport for NoTransport {
 }
 
 /// Makes links to other servers.
-pub(crate) struct Network(pub Arc<dyn Transport>);
+pub(crate) struct Network(pub Arc<Peers>);
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Link;
@@ -77,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// The way to one server.
 pub(crate) struct Link {
-    transport: Arc<dyn Transport>,
+    transport: Arc<Peers>,
     peer: Peer,
 }
 
@@ -125,7 +126,20 @@ impl RaftNetworkV2<TypeConfig> for Link {
             0 => option.hard_ttl(),
             size => APPEND_LIMIT + APPEND_LIMIT_PER_MIB * (size >> 20) as u32,
         };
-        Ok(match self.ask(Request::Append(request), limit).await? {
+        let (id, term, previous) = (&self.peer.id, request.vote.leader_id.term, request.prev_log_id);
+        let acknowledged = self.transport.acknowledged(id, term);
+        let response = self.ask(Request::Append(request), limit).await?;
+        match response {
+            Response::Appended => self.transport.acknowledge(id, term, sent.or(previous)),
+            Response::AppendedUpTo(last) => self.transport.acknowledge(id, term, last),
+            // openraft must not see this: it assumes that acknowledged entries are never lost
+            Response::Conflict if acknowledged.is_some() && previous <= acknowledged => {
+                self.transport.set_fault(id, Some(Fault::Reverted));
+                return Err(unreachable(Fault::Reverted).into());
+            }
+            _ => {}
+        }
+        Ok(match response {
             Response::Appended if cut.is_some() => AppendEntriesResponse::PartialSuccess(sent),
             Response::Appended => AppendEntriesResponse::Success,
             Response::AppendedUpTo(id) => AppendEntriesResponse::PartialSuccess(id),
@@ -171,7 +185,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
             closed = cancel => return Err(closed.into()),
         };
         match Response::decode(answer) {
-            Ok(Response::Snapshot(vote)) => Ok(SnapshotResponse::new(vote)),
+            Ok(Response::Snapshot(theirs) | Response::HigherVote(theirs)) => {
+                if theirs == vote {
+                    self.transport.acknowledge(&self.peer.id, vote.leader_id.term, snapshot.meta.last_log_id);
+                }
+                Ok(SnapshotResponse::new(theirs))
+            }
             Ok(Response::Failed(text)) => Err(StreamingError::Unreachable(unreachable(text))),
             Ok(_) => Err(StreamingError::Unreachable(unreachable("answer to another question"))),
             Err(error) => Err(StreamingError::Unreachable(unreachable(error))),

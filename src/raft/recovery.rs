@@ -2,6 +2,7 @@
 
 use super::RaftError;
 use super::engine::{Membership, ServerNode, StoredMembership};
+use super::identity::Identity;
 use super::start::Opened;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use serde::Deserialize;
@@ -111,5 +112,7 @@ async fn rewrite(opened: &mut Opened, membership: Membership) -> Result<(), io::
     let snapshots = opened.snapshots.clone();
     tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)??;
     opened.log.purge(last).await?;
+    // The operator has declared this log complete, so an earlier fence no longer applies.
+    opened.log.save_identity(Identity { fence: None, recovered_at: Some(last), ..opened.log.identity() }).await?;
     opened.log.synced().await
 }

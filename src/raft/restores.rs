@@ -373,6 +373,12 @@ pub(crate) const THE_ARCHIVE: u8 = 1;
 /// The answer: a snapshot follows that holds the effect of the entry.
 pub(crate) const NEWER: u8 = 2;
 
+/// The response to a server of another cluster.
+pub(crate) const REJECTED: u8 = 3;
+
+/// Length of the result of [`encode_wanted`].
+pub(crate) const WANTED_LEN: usize = ArchiveId::LEN + 8;
+
 /// Asks for the archive of an entry: the archive's id, the entry u64.
 fn encode_wanted(id: &ArchiveId, entry: u64) -> Bytes {
     let mut out = id.encode().to_vec();

@@ -2,6 +2,7 @@
 
 use super::codec::{Request, Response};
 use super::engine::{Entry, Membership, Payload, Proposal, ProposalKind, ServerNode, Vote, log_id};
+use super::identity::Fence;
 use super::restores::ArchiveId;
 use bytes::Bytes;
 use openraft::impls::leader_id_std::LeaderId;
@@ -37,7 +38,7 @@ pub fn entries() -> Vec<Entry> {
     ]
 }
 
-pub fn requests() -> [Request; 3] {
+pub fn requests() -> [Request; 6] {
     let append = Request::Append(openraft::raft::AppendEntriesRequest {
         vote: vote(3, true),
         prev_log_id: Some(log_id(2, 8)),
@@ -49,10 +50,13 @@ pub fn requests() -> [Request; 3] {
         Uuid::from_u128(2),
         Some(log_id(3, 9)),
     ));
-    [append, transfer, Request::Hold { term: 4, leader: Uuid::from_u128(2), archive: ARCHIVE }]
+    let hold = Request::Hold { term: 4, leader: Uuid::from_u128(2), archive: ARCHIVE };
+    let fence = Fence { term: 4, last: Some(log_id(4, 13)) };
+    let admit = Request::Admit { nonce: Uuid::from_u128(5), cluster: Some(Uuid::from_u128(6)), fence };
+    [append, transfer, hold, Request::Probe, Request::Reserve, admit]
 }
 
-pub fn responses() -> [Response; 9] {
+pub fn responses() -> [Response; 13] {
     [
         Response::Failed("no".into()),
         Response::Appended,
@@ -63,6 +67,10 @@ pub fn responses() -> [Response; 9] {
         Response::Transferring,
         Response::Snapshot(vote(4, true)),
         Response::Holds,
+        Response::Empty { nonce: Uuid::from_u128(5) },
+        Response::Foreign { cluster: Uuid::from_u128(6) },
+        Response::Member { cluster: None, term: 4, last: Some(log_id(4, 13)) },
+        Response::Admitted,
     ]
 }
 

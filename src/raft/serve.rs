@@ -1,7 +1,8 @@
 //! Answers what other servers ask.
 
 use super::codec::{Reader, Request, Response, get_vote};
-use super::restores::{self, NEWER, NOT_HERE, THE_ARCHIVE};
+use super::identity::{Claim, Stamp};
+use super::restores::{self, NEWER, NOT_HERE, REJECTED, THE_ARCHIVE, WANTED_LEN};
 use super::snapshots::{Position, StoredSnapshot};
 use super::{Peer, Raft};
 use bytes::Bytes;
@@ -17,21 +18,35 @@ impl Raft {
     /// Serves a request of another server's [`super::Transport::call`].
     pub fn handle(&self, request: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
-            let answered = match Request::decode(request) {
-                Ok(request) => self.answer(request).await,
+            let mut from = Reader(request);
+            let answered = match from.stamp().and_then(|stamp| Ok((stamp, Request::decode(from.0)?))) {
+                Ok((stamp, request)) => self.answer(stamp, request).await,
                 Err(error) => Err(error.to_string()),
             };
             answered.unwrap_or_else(Response::Failed).encode()
         })
     }
 
-    async fn answer(&self, request: Request) -> Result<Response, String> {
+    async fn answer(&self, stamp: Option<Stamp>, request: Request) -> Result<Response, String> {
         let engine = &self.0.engine;
+        let lock = match request {
+            // These two come from outside the cluster, and only affect a server without a log.
+            Request::Reserve | Request::Admit { .. } => None,
+            _ => match self.authorize(stamp, Claim::of(&request)).await {
+                Ok(lock) => lock,
+                Err(rejection) => return Ok(rejection),
+            },
+        };
         Ok(match request {
+            Request::Probe => self.member_status(),
+            Request::Reserve => self.handle_reserve(stamp.ok_or("a reservation needs a sender")?.server),
+            Request::Admit { nonce, cluster, fence } => self.handle_admit(nonce, cluster, fence).await,
             Request::Append(request) => {
                 let answer = engine.append_entries(request).await.map_err(|error| error.to_string())?;
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                     self.heard();
+                    self.0.local.offer(stamp.and_then(|stamp| stamp.cluster));
+                    self.note_log_progress();
                 }
                 match answer {
                     AppendEntriesResponse::Success => Response::Appended,
@@ -44,12 +59,16 @@ impl Raft {
             Request::PreVote(request) => {
                 Response::Vote(engine.pre_vote(request).await.map_err(|error| error.to_string())?)
             }
+            Request::Transfer(_) if self.0.local.is_behind_fence() => {
+                Response::Failed("this server has not caught up since it was admitted".to_owned())
+            }
             Request::Transfer(request) => {
                 let answer = engine.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
                 answer.map_err(|error| error.to_string())?;
                 Response::Transferring
             }
             Request::Hold { term, leader, archive } => {
+                drop(lock);
                 let address = self.metrics(|metrics| {
                     metrics.membership_config.get_node(&leader).map(|node| node.address.clone()).unwrap_or_default()
                 });
@@ -61,8 +80,12 @@ impl Raft {
     }
 
     /// Serves another server's [`super::Transport::fetch_archive`]: the answer, and the archive that follows it.
-    pub fn lend_archive(&self, request: Bytes) -> BoxFuture<'_, (Bytes, Option<File>)> {
+    pub fn lend_archive(&self, mut request: Bytes) -> BoxFuture<'_, (Bytes, Option<File>)> {
         Box::pin(async move {
+            let stamp = Reader(request.split_off(WANTED_LEN.min(request.len()))).stamp();
+            if !stamp.is_ok_and(|stamp| stamp.is_none_or(|stamp| self.check_cluster(stamp).is_ok())) {
+                return (Bytes::from_static(&[REJECTED]), None);
+            }
             let raft = self.clone();
             let found = tribune_env::spawn_blocking(move || {
                 let (id, entry) = restores::decode_wanted(&request)?;
@@ -104,7 +127,13 @@ impl Raft {
     }
 
     async fn install(&self, header: Bytes, mut archive: impl AsyncRead + Unpin) -> Result<Response, Error> {
-        let vote = get_vote(&mut Reader(header)).map_err(|error| Error::new(error.to_string()))?;
+        let mut header = Reader(header);
+        let vote = get_vote(&mut header).map_err(|error| Error::new(error.to_string()))?;
+        let stamp = header.stamp().map_err(|error| Error::new(error.to_string()))?;
+        let claim = Claim::Leader { vote, committed: None };
+        if let Err(rejection) = self.authorize(stamp, claim).await {
+            return Ok(rejection);
+        }
         let mut received = self.0.snapshots.receive(&vote.leader_id.term.to_string())?;
         let mut buffer = vec![0; 256 << 10];
         loop {
@@ -115,6 +144,11 @@ impl Raft {
             received.write_all(&buffer[..read])?;
             self.heard();
         }
+        // An empty server may have been admitted to another cluster during the transfer.
+        let _lock = match self.authorize(stamp, claim).await {
+            Ok(lock) => lock,
+            Err(rejection) => return Ok(rejection),
+        };
         let snapshots = self.0.snapshots.clone();
         let stored: StoredSnapshot = tribune_env::spawn_blocking(move || snapshots.finish(received))
             .await
@@ -122,6 +156,7 @@ impl Raft {
         let at = Position::from_meta(&stored.meta).map_err(Error::new)?;
         let snapshot = openraft::storage::Snapshot { meta: at.snapshot_meta(), snapshot: stored };
         let answer = self.0.engine.install_full_snapshot(vote, snapshot).await;
+        self.note_log_progress();
         Ok(Response::Snapshot(answer.map_err(|error| Error::new(error.to_string()))?.vote))
     }
 }

@@ -2,22 +2,24 @@
 
 use super::archive::{self, State, read_ahead};
 use super::engine::Runtime;
-use super::engine::{Entry, LogId, Payload, ProposalKind, ServerNode, StoredMembership};
+use super::engine::{Entry, LogId, Payload, ProposalKind, StoredMembership};
+use super::identity::{Identity, LocalIdentity};
 use super::log::CACHE_BYTES;
 use super::log::LogStore;
 use super::log::backend::{LogBackend, Recovered};
 use super::log::disk::{DiskLog, create_dir};
 use super::machine::{Machine, Progress};
 use super::net::{Network, Transport};
+use super::peers::Peers;
 use super::restores::{ArchiveId, Others, Restores};
 use super::snapshots::{Position, Snapshots};
-use super::{Inner, Raft, RaftConfig, RaftError, clock, confirmations, duties, only_voter, proposals, recovery};
-use openraft::async_runtime::watch::WatchReceiver;
+use super::{
+    Inner, Peer, Raft, RaftConfig, RaftError, admission, clock, confirmations, duties, only_voter, proposals, recovery,
+};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Config, RaftLogReader, SnapshotPolicy};
 use parking_lot::Mutex;
 use rand::RngExt;
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,8 +76,8 @@ impl RaftConfig {
             enable_pre_vote: Some(true),
             // a leader that was away must be elected again, however short it was
             enable_leader_restore: Some(false),
-            // a server whose disk was replaced joins again under its old id
-            allow_log_reversion: Some(true),
+            // A server that has lost entries is removed and added again; see `admission`.
+            allow_log_reversion: Some(false),
             ..Config::default()
         };
         config.validate().map_err(|error| RaftError::Config(error.to_string()))
@@ -128,6 +130,11 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         Some(snapshot) => Some(Position::from_meta(&snapshot.meta).map_err(RaftError::Engine)?),
         None => None,
     };
+    let lost_log = found.last.is_none() && found.vote.is_none() && found.identity == Identity::default();
+    if let (Some(dir), true) = (&dir, lost_log && at.is_some()) {
+        let reason = "there are snapshots, but the log is empty, so this server has lost its vote and its cluster ID";
+        return Err(RaftError::corrupt(&dir.join("log"), reason));
+    }
     let log = LogStore::new(backend, found).map_err(|error| RaftError::Engine(error.to_string()))?;
     let next = at.as_ref().map_or(0, |at| at.applied.index + 1);
     if let (Some(dir), true) = (&dir, log.first_index() > next) {
@@ -187,7 +194,9 @@ impl Opened {
         let (applied, membership) = self.machine.applied_state().await?;
         let ahead = self.look_ahead(applied.map_or(0, |applied| applied.index + 1)).await?;
         let mut committed = self.log.read_committed().await?;
-        if only_voter(ahead.membership.as_ref().unwrap_or(&membership), id) {
+        // A server that is still replaying the history may have been the only voter long ago.
+        let current = !self.log.identity().is_behind_fence(self.log.last());
+        if current && only_voter(ahead.membership.as_ref().unwrap_or(&membership), id) {
             committed = self.log.last();
         }
         if ahead.missing.is_some_and(|missing| committed.is_some_and(|committed| committed.index >= missing)) {
@@ -204,7 +213,7 @@ pub(crate) async fn start(
 ) -> Result<Raft, RaftError> {
     let id = Uuid::parse_str(&config.node_id)
         .map_err(|_| RaftError::Config(format!("node id {:?} is no UUID", config.node_id)))?;
-    let engine_config = Arc::new(config.engine()?);
+    let mut engine_config = config.engine()?;
     let opening = {
         let (config, store) = (config.clone(), store.clone());
         tribune_env::spawn_blocking(move || open(&config, &store))
@@ -216,8 +225,13 @@ pub(crate) async fn start(
     opened.settle_committed(id).await.map_err(|error| RaftError::Engine(error.to_string()))?;
     let Opened { log, snapshots, machine, restores, progress } = opened;
     let prepared = machine.prepared();
+    let local = Arc::new(LocalIdentity::new(id, log.identity(), log.last()));
+    engine_config.enable_elect = !local.is_behind_fence();
+    let engine_config = Arc::new(engine_config);
+    let peers = Arc::new(Peers::new(transport, local.clone()));
+    let transport: Arc<dyn Transport> = peers.clone();
     let refused = |error: &dyn std::fmt::Display| RaftError::Engine(format!("raft could not start: {error}"));
-    let starting = openraft::Raft::new(id, engine_config, Network(transport.clone()), log.clone(), machine);
+    let starting = openraft::Raft::new(id, engine_config, Network(peers.clone()), log.clone(), machine);
     let seed = tribune_env::rng().random();
     let engine = Runtime::scope(seed, starting).await.map_err(|error| refused(&error))?;
     let stop = watch::Sender::new(false);
@@ -236,7 +250,8 @@ pub(crate) async fn start(
         prepared,
         snapshotting: tokio::sync::Mutex::new(()),
         leadership: watch::Sender::new(false),
-        cluster_id: watch::Sender::new(None),
+        local,
+        peers,
         elected: watch::Sender::new(None),
         spoken: tokio::sync::Notify::new(),
         given_up: 0.into(),
@@ -254,11 +269,13 @@ pub(crate) async fn start(
     tokio::spawn(proposals::run(raft.clone(), proposed));
     tokio::spawn(confirmations::run(raft.clone(), unconfirmed));
     duties::start(&raft);
+    raft.note_log_progress();
+    tokio::spawn(admission::run(raft.clone()));
     let initialized = raft.0.engine.is_initialized().await.map_err(|error| refused(&error))?;
     if !initialized && raft.0.config.bootstrap {
-        let node = ServerNode { address: raft.0.config.address.clone() };
-        raft.0.engine.initialize(BTreeMap::from([(id, node)])).await.map_err(|error| refused(&error))?;
-    } else if only_voter(&raft.0.metrics.borrow_watched().membership_config.clone(), id) {
+        let own = Peer { id: raft.id(), address: raft.0.config.address.clone(), voter: true };
+        raft.bootstrap(&[own]).await.map_err(|error| refused(&error))?;
+    } else if !raft.0.local.is_behind_fence() && raft.metrics(|metrics| only_voter(&metrics.membership_config, id)) {
         raft.0.engine.trigger().elect(false).await.map_err(|error| refused(&error))?;
     }
     Ok(raft)

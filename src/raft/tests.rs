@@ -11,6 +11,8 @@ use tokio::time::timeout;
 use tribune_state::WatchSet;
 use tribune_types::{DirEntry, KvOp, KvRequest};
 
+mod admission;
+
 /// Longest wait for a condition; only a failing test waits that long.
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -194,6 +196,7 @@ async fn stats_have_the_keys_that_tools_read() {
         keys,
         [
             "applied_index",
+            "cluster_id",
             "commit_index",
             "fsm_pending",
             "last_contact",

@@ -45,6 +45,9 @@ pub struct ServerConfig {
     pub dev: bool,
     /// Elect itself when there is no raft state.
     pub bootstrap: bool,
+    /// The agent will try to join other members. With `bootstrap`, an empty server then looks for
+    /// an existing cluster before it creates one.
+    pub has_join_addresses: bool,
     /// Without raft state, wait until this many servers are in the datacenter and elect with them; 0 waits to be added by
     /// a leader.
     pub bootstrap_expect: u32,
@@ -135,6 +138,7 @@ impl ServerConfig {
             memory: MemoryDisk::default(),
             dev: false,
             bootstrap: false,
+            has_join_addresses: false,
             bootstrap_expect: 0,
             non_voter: false,
             raft_multiplier: 5,

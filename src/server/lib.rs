@@ -181,6 +181,9 @@ impl Server {
             if server.config().bootstrap_expect > 0 && !server.config().bootstrap {
                 server.spawn(bootstrap::expect(server.clone()));
             }
+            if server.config().bootstrap && server.config().has_join_addresses {
+                server.spawn(bootstrap::unless_cluster_exists(server.clone()));
+            }
             if server.config().trusts_own_authority() {
                 server.spawn(ca::follow(server.clone()));
             }
@@ -321,7 +324,7 @@ fn raft_config(config: &ServerConfig) -> RaftConfig {
         multiplier: config.raft_multiplier,
         dev: config.dev,
         snapshots: config.snapshots,
-        bootstrap: config.bootstrap,
+        bootstrap: config.bootstrap && !config.has_join_addresses,
     }
 }
 

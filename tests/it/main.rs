@@ -78,6 +78,7 @@ mod query;
 mod redirect_traffic;
 mod reload;
 mod repeats;
+mod replacement;
 mod revoked;
 mod rolling_replacement;
 mod security_page;

@@ -124,7 +124,7 @@ fn servers_and_a_client_agent_are_upgraded_while_clients_go_on() {
 
 #[test]
 fn a_new_server_takes_the_place_of_one_that_leaves() {
-    const SECTION: &str = "Replace a server";
+    const SECTION: &str = "Replacing one server";
     let mut cluster = cluster_with(3, |builder| builder.hcl("autopilot { server_stabilization_time = \"3s\" }"));
     let client = cluster.start_client("c1");
     // right after an election health alone decides
@@ -169,7 +169,7 @@ fn a_new_server_takes_the_place_of_one_that_leaves() {
 
 #[test]
 fn a_dead_server_is_removed_when_another_takes_its_place() {
-    const SECTION: &str = "Replace a server";
+    const SECTION: &str = "Replacing one server";
     for by_hand in [false, true] {
         let cleanup = format!("autopilot {{ cleanup_dead_servers = {} }}", !by_hand);
         let mut cluster = cluster_with(3, |builder| builder.hcl(&cleanup));

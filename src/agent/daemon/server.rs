@@ -2,6 +2,7 @@
 
 use crate::{Delegate, auto, gossip};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tribune_acl::AclSettings;
@@ -143,6 +144,7 @@ fn server_config(
         data_dir: config.data_dir.clone().filter(|_| !config.dev_mode),
         dev: config.dev_mode,
         bootstrap: config.bootstrap || config.dev_mode,
+        has_join_addresses: has_join_addresses(config),
         bootstrap_expect: config.bootstrap_expect,
         rpc_client_timeout: config.limits.rpc_client_timeout.to_std(),
         request_limits: request_limits(config),
@@ -162,6 +164,21 @@ fn server_config(
         connections: ConnectionSettings { security, gateways, ..base.connections.clone() },
         ..base
     })
+}
+
+/// Returns whether the agent will try to join another member, from `retry_join` or from the gossip
+/// snapshot of its last run.
+fn has_join_addresses(config: &RuntimeConfig) -> bool {
+    if config.dev_mode {
+        return false;
+    }
+    let is_own = |address: &String| config.advertise_addr.is_some_and(|own| address.parse() == Ok(own));
+    let remembers_others = |dir: &PathBuf| {
+        let snapshot = std::fs::read_to_string(dir.join("serf/local.snapshot")).unwrap_or_default();
+        let mut members = snapshot.lines().filter_map(|line| line.strip_prefix("alive: ")?.rsplit_once(' '));
+        members.any(|(name, _)| name != config.node_name)
+    };
+    !config.join.retry_join.iter().all(is_own) || config.data_dir.as_ref().is_some_and(remembers_others)
 }
 
 /// How many requests per second the server takes up.

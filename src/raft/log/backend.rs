@@ -3,6 +3,7 @@
 use super::sizes::Sizes;
 use crate::codec;
 use crate::engine::{Entry, LogId, Vote};
+use crate::identity::Identity;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -17,6 +18,8 @@ pub(crate) enum Change {
     Append(Vec<Entry>),
     /// The vote.
     Vote(Vote),
+    /// The cluster ID and the admission.
+    Identity(Identity),
     /// Only entries up to this one stay; `None` keeps none.
     TruncateAfter(Option<LogId>),
     /// Entries up to this one are no longer needed.
@@ -28,6 +31,8 @@ pub(crate) enum Change {
 pub(crate) struct Recovered {
     /// The vote.
     pub vote: Option<Vote>,
+    /// The default if none is stored.
+    pub identity: Identity,
     /// Latest known commit position.
     pub committed: Option<LogId>,
     /// Last purged entry.
@@ -97,6 +102,7 @@ pub(crate) struct MemoryLog {
 struct Stored {
     entries: BTreeMap<u64, Entry>,
     vote: Option<Vote>,
+    identity: Identity,
     committed: Option<LogId>,
     purged: Option<LogId>,
 }
@@ -116,6 +122,7 @@ impl MemoryLog {
         }
         Recovered {
             vote: stored.vote,
+            identity: stored.identity,
             committed: stored.committed,
             purged: stored.purged,
             last: stored.entries.values().next_back().map(|entry| entry.log_id).or(stored.purged),
@@ -134,6 +141,7 @@ impl LogBackend for MemoryLog {
                     stored.entries.extend(new.iter().map(|entry| (entry.log_id.index, entry.clone())));
                 }
                 Change::Vote(vote) => stored.vote = Some(*vote),
+                Change::Identity(identity) => stored.identity = *identity,
                 Change::TruncateAfter(None) => stored.entries.clear(),
                 Change::TruncateAfter(Some(last)) => drop(stored.entries.split_off(&(last.index + 1))),
                 Change::Purge(upto) => {

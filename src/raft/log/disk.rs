@@ -51,6 +51,7 @@ const PLENTY: u64 = 4 << 30;
 const PLENTY_FOR: Duration = Duration::from_millis(100);
 
 pub(super) const VOTE: &[u8] = b"m/vote";
+pub(super) const IDENTITY: &[u8] = b"m/identity";
 pub(super) const PURGED: &[u8] = b"m/purged";
 
 /// The database, replaced when it had to be opened again.
@@ -334,6 +335,10 @@ impl DiskLog {
                     db.insert(VOTE, codec::encode_vote(new)).map_err(sled_error)?;
                     vote = Some(*new);
                 }
+                Change::Identity(identity) => {
+                    insert_run(&mut run)?;
+                    db.insert(IDENTITY, codec::encode_identity(identity)).map_err(sled_error)?;
+                }
                 Change::TruncateAfter(new) => {
                     insert_run(&mut run)?;
                     last = *new;
@@ -608,6 +613,9 @@ fn recover(db: &sled::Db, [path, newest]: [&Path; 2], cache: usize, mark: &Mark)
     let mut found = Recovered::default();
     if let Some(value) = db.get(VOTE).map_err(access)? {
         found.vote = Some(codec::get_vote(&mut Reader(Bytes::copy_from_slice(&value))).map_err(malformed)?);
+    }
+    if let Some(value) = db.get(IDENTITY).map_err(access)? {
+        found.identity = codec::decode_identity(Bytes::copy_from_slice(&value)).map_err(malformed)?;
     }
     if let Some(value) = db.get(PURGED).map_err(access)? {
         let mut from = Reader(Bytes::copy_from_slice(&value));

@@ -15,6 +15,7 @@ mod tests;
 
 use crate::codec;
 use crate::engine::{Entry, LogId, TypeConfig, Vote};
+use crate::identity::Identity;
 use backend::{LogBackend, LogSource, Recovered};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
@@ -45,6 +46,7 @@ struct Tail {
     last: Option<LogId>,
     purged: Option<LogId>,
     vote: Option<Vote>,
+    identity: Identity,
     /// Of all entries, in memory or not.
     sizes: Sizes,
     /// Bytes of entries since the need for a snapshot was last told.
@@ -100,7 +102,7 @@ impl LogStore {
         for entry in found.tail {
             tail.push(entry);
         }
-        (tail.last, tail.sizes) = (found.last, found.sizes);
+        (tail.last, tail.sizes, tail.identity) = (found.last, found.sizes, found.identity);
         let writer = Writer::start(backend, next_index(found.last), found.committed)?;
         writer.set_left(tail.sizes.sum());
         Ok(LogStore(Arc::new(Inner { tail: RwLock::new(tail), writer, source })))
@@ -139,6 +141,20 @@ impl LogStore {
     /// The last entry.
     pub fn last(&self) -> Option<LogId> {
         self.0.tail.read().last
+    }
+
+    /// Returns the stored identity.
+    pub fn identity(&self) -> Identity {
+        self.0.tail.read().identity
+    }
+
+    /// Stores the identity and returns when it is durable.
+    pub async fn save_identity(&self, identity: Identity) -> io::Result<()> {
+        let (flushed, done) = TypeConfig::oneshot();
+        self.0.writer.push(Op::Identity(identity, IOFlushed::signal(flushed)));
+        done.await.map_err(|_| io::Error::other("the raft log is closed"))??;
+        self.0.tail.write().identity = identity;
+        Ok(())
     }
 
     /// Returns when everything queued so far is durable.

@@ -5,7 +5,7 @@
 //! [`settle`] brings that to its end after a crash.
 
 use super::disk::{
-    DiskLog, PURGED, VOTE, create_dir, free_space, open_db, open_journal, record_of, records, sled_error,
+    DiskLog, IDENTITY, PURGED, VOTE, create_dir, free_space, open_db, open_journal, record_of, records, sled_error,
 };
 use super::mark::Mark;
 use super::record;
@@ -87,13 +87,13 @@ impl DiskLog {
         Ok(())
     }
 
-    /// Writes vote, purge position and the entries behind that into a new database, durably.
+    /// Writes vote, identity, purge position and the entries behind that into a new database, durably.
     fn copy_to(&self, new: &Path) -> io::Result<()> {
         remove(new)?;
         create_dir(new)?;
         let (from, to) = (self.shared.db()?, open_db(new)?);
         let mut first = 0;
-        for key in [VOTE, PURGED] {
+        for key in [VOTE, IDENTITY, PURGED] {
             let Some(value) = from.get(key).map_err(sled_error)? else { continue };
             if key == PURGED {
                 let mut purged = Reader(Bytes::copy_from_slice(&value));

@@ -6,6 +6,7 @@
 
 use super::backend::{Change, LogBackend};
 use crate::engine::{Entry, LogId, TypeConfig, Vote};
+use crate::identity::Identity;
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex};
 use rand::RngExt;
@@ -29,6 +30,8 @@ pub(crate) enum Op {
     Append(Vec<Entry>, IOFlushed<TypeConfig>),
     /// A vote, and whom to tell.
     Vote(Vote, oneshot::Sender<io::Result<()>>),
+    /// An identity, and the callback for when it is durable.
+    Identity(Identity, IOFlushed<TypeConfig>),
     /// Entries behind this one go.
     Truncate(Option<LogId>),
     /// Entries up to this one go.
@@ -200,6 +203,10 @@ impl Batch {
                 Op::Vote(vote, told) => {
                     batch.changes.push(Change::Vote(vote));
                     batch.waiting.push(Waiter::Vote(vote, told));
+                }
+                Op::Identity(identity, flushed) => {
+                    batch.changes.push(Change::Identity(identity));
+                    batch.waiting.push(Waiter::Append(flushed));
                 }
                 Op::Truncate(last) => {
                     batch.changes.push(Change::TruncateAfter(last));

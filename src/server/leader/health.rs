@@ -167,6 +167,7 @@ fn server_health(
     let status = member.map_or(MemberStatus::Left, |member| member.status);
     let Progress { contact, term, index } = progress.unwrap_or(Progress { contact: NEVER, term: 0, index: 0 });
     let healthy = status.is_here()
+        && !raft.is_excluded(&peer.id)
         && (GoDuration::ZERO..=settings.last_contact_threshold).contains(&contact)
         && term == raft.last_log_term()
         && index + settings.max_trailing_logs >= raft.last_log_index();

@@ -1,25 +1,16 @@
 //! Which servers take part in raft: those that join are added, those that leave are removed (`spec/semantics.md` 13.2, 14.3).
 
 use crate::Server;
+use crate::membership::bootstrap::peers_of;
 use crate::membership::members::Member;
 use tribune_gossip::MemberStatus;
-use tribune_raft::Peer;
+use tribune_raft::{Affiliation, Peer};
 use tribune_types::{Error, Result};
 
 /// Makes a living server part of the raft configuration, as one that does not vote yet, under the address that it has now.
 pub(super) async fn ensure(server: &Server, member: &Member) -> Result<()> {
     let Some(address) = member.server_address() else { return Ok(()) };
     if member.id == server.config().node_id {
-        return Ok(());
-    }
-    if let Some(other) = rival(server, member) {
-        let name = &member.name;
-        tracing::error!(
-            target: "agent.server",
-            node_to_add = %name,
-            %other,
-            "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.",
-        );
         return Ok(());
     }
     let address = address.to_string();
@@ -38,11 +29,46 @@ pub(super) async fn ensure(server: &Server, member: &Member) -> Result<()> {
         }
         None => {}
     }
-    remove_at(server, &peers, &address).await?;
+    if !may_join(server, member, &address).await? {
+        return Ok(());
+    }
+    remove_at(server, &server.raft().configuration().1, &address).await?;
     tracing::info!(target: "agent.server", id = %member.id, %address, "adding server");
     server.raft().add_peer(&member.id, &address, false).await?;
     server.inner.health.look_soon();
     Ok(())
+}
+
+/// Returns whether adding the server is safe. The entries of this cluster would overwrite those of
+/// another one.
+async fn may_join(server: &Server, member: &Member, address: &str) -> Result<bool> {
+    let peer = Peer { id: member.id.clone(), address: address.to_owned(), voter: false };
+    let affiliation = server.raft().affiliation(&peer).await?;
+    if affiliation == Affiliation::Compatible {
+        return Ok(true);
+    }
+    if let Some(other) = rival(server, member) {
+        tracing::error!(
+            target: "agent.server",
+            node_to_add = %member.name,
+            %other,
+            "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.",
+        );
+        return Ok(false);
+    }
+    if affiliation == Affiliation::Foreign {
+        return Ok(false);
+    }
+    if server.raft().has_cluster_id_since_bootstrap() && !peers_of(server, member).await?.is_empty() {
+        tracing::error!(
+            target: "agent.server",
+            server = %member.name,
+            "server has Raft state without a cluster ID; to add it to this cluster, restart it with an empty data \
+             directory",
+        );
+        return Ok(false);
+    }
+    Ok(true)
 }
 
 /// Another server that was told to elect itself, when this one was told so as well.

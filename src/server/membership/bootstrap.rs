@@ -1,12 +1,15 @@
-//! The first election of a cluster: servers wait for each other and form it together (`spec/semantics.md` 12.2).
+//! Decides when an empty server creates a cluster: with `bootstrap_expect` once enough empty servers
+//! are known, with `bootstrap` once it has looked for an existing cluster (`spec/semantics.md` 12.2).
 
 use crate::Server;
 use crate::membership::members::Member;
+use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tribune_raft::Peer;
+use tribune_rpc::CallError;
 use tribune_rpc::method::StatusPeers;
 use tribune_types::requests::DcRequest;
 
@@ -21,6 +24,13 @@ const TURN: Duration = Duration::from_secs(10);
 
 /// Time after which it is said again what is waited for.
 const REMIND: Duration = Duration::from_secs(30);
+
+/// How long a server with `bootstrap` and join addresses looks for an existing cluster.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it waits for further servers after it has found some, all of them alive and empty.
+const DISCOVERY_SETTLE_TIME: Duration = Duration::from_secs(3);
+/// Interval at which it queries the servers that it has found.
+const DISCOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why there is no cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +71,75 @@ pub(crate) async fn expect(server: Server) {
             }
         }
     }
+}
+
+/// Creates a cluster of this server alone, unless a server that it finds in gossip has one.
+///
+/// The wait is bounded because nothing distinguishes the very first start from a replaced disk
+/// while the others are unreachable. If the old cluster appears later, cluster IDs keep the two
+/// apart. A server that is alive in gossip must respond, however long that takes.
+pub(crate) async fn unless_cluster_exists(server: Server) {
+    if server.raft().has_state().await {
+        return;
+    }
+    tracing::info!(target: "agent.server", "looking for an existing cluster before bootstrapping");
+    let config = server.config();
+    let mut changes = server.members().changes();
+    let started = Instant::now();
+    let mut first_contact = None;
+    while !server.raft().has_state().await {
+        changes.borrow_and_update();
+        let mut others = server.members().list();
+        others.retain(|member| member.server.is_some() && !member.id.is_empty() && member.id != config.node_id);
+        let (alive, missing): (Vec<_>, Vec<_>) = others.into_iter().partition(|member| member.status.is_here());
+        let responses = join_all(alive.iter().map(|member| peers_of(&server, member))).await;
+        let mut all_empty = true;
+        for (member, response) in alive.iter().zip(responses) {
+            match response {
+                Ok(peers) if peers.is_empty() => {}
+                Ok(_) => {
+                    tracing::info!(
+                        target: "agent.server",
+                        server = %member.name,
+                        "Existing Raft peers reported by server, disabling bootstrap mode",
+                    );
+                    return;
+                }
+                Err(error) => {
+                    all_empty = false;
+                    tracing::warn!(
+                        target: "agent.server",
+                        server = %member.name,
+                        %error,
+                        "Failed to confirm peer status for server (will retry).",
+                    );
+                }
+            }
+        }
+        let settled = !alive.is_empty()
+            && first_contact.get_or_insert_with(Instant::now).elapsed() >= DISCOVERY_SETTLE_TIME
+            && missing.is_empty();
+        if all_empty && (settled || started.elapsed() >= DISCOVERY_TIMEOUT) {
+            // Listing the others reserves them, in case one of them also has `bootstrap`.
+            let mut peers: Vec<Peer> = alive.iter().filter_map(|member| peer(member, false)).collect();
+            peers.push(Peer { id: config.node_id.clone(), address: config.address.to_string(), voter: true });
+            match server.raft().bootstrap(&peers).await {
+                Ok(()) => return,
+                Err(error) => tracing::warn!(target: "agent.server", %error, "Failed to bootstrap cluster"),
+            }
+        }
+        sleep_or_change(&mut changes, if all_empty { DISCOVERY_POLL_INTERVAL } else { AGAIN }).await;
+    }
+}
+
+/// Returns the addresses in a server's Raft configuration; none if it belongs to no cluster.
+pub(crate) async fn peers_of(server: &Server, member: &Member) -> Result<Vec<String>, CallError> {
+    let Some(address) = member.server_address() else { return Ok(Vec::new()) };
+    server.connections().call::<StatusPeers>(address, &DcRequest::default(), ANSWER).await
+}
+
+fn peer(member: &Member, voter: bool) -> Option<Peer> {
+    Some(Peer { id: member.id.clone(), address: member.server_address()?.to_string(), voter })
 }
 
 /// Logs what is waited for when that has changed, and from time to time; returns the time until then.
@@ -168,10 +247,9 @@ fn gathered(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Arc<Member>>
 
 /// Whether a server belongs to a cluster; `None` when it does not answer.
 async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
-    let address = member.server_address()?;
     let (tries, mut pause) = ASK;
     for attempt in 1..=tries {
-        match server.connections().call::<StatusPeers>(address, &DcRequest::default(), ANSWER).await {
+        match peers_of(server, member).await {
             Ok(peers) => return Some(!peers.is_empty()),
             Err(error) => {
                 let name = &member.name;
@@ -193,11 +271,7 @@ async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
 }
 
 async fn form(server: &Server, servers: &[Arc<Member>]) -> Round {
-    let peer = |member: &Arc<Member>| {
-        let address = member.server_address()?.to_string();
-        Some(Peer { id: member.id.clone(), address, voter: votes(member) })
-    };
-    let peers: Vec<Peer> = servers.iter().filter_map(peer).collect();
+    let peers: Vec<Peer> = servers.iter().filter_map(|member| peer(member, votes(member))).collect();
     let addresses: Vec<&str> = peers.iter().map(|peer| peer.address.as_str()).collect();
     tracing::info!(
         target: "agent.server",
