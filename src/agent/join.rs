@@ -112,7 +112,7 @@ impl Agent {
         })
     }
 
-    /// The same in the pool of all servers only.
+    /// The same in the WAN pool only. `node` is a full member name such as `n2.dc2`, or a server of this datacenter.
     ///
     /// # Errors
     /// The agent is no server, or as [`Agent::force_leave`].
@@ -122,7 +122,8 @@ impl Agent {
                 return Err(Error::new("Must be a server to force-leave a node from the WAN cluster"));
             };
             tracing::info!(target: "agent", node, "Force leaving WAN node");
-            finish_force_leave(node, force_leave(wan, &wan_name(node, &self.config()), prune).await)
+            let name = if wan.member(node).is_some() { node.to_owned() } else { wan_name(node, &self.config()) };
+            finish_force_leave(node, force_leave(wan, &name, prune).await)
         })
     }
 

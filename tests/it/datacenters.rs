@@ -153,3 +153,24 @@ fn servers_find_other_datacenters_by_themselves_and_bring_their_neighbours() {
     );
     near.wait_replicated("key", "1");
 }
+
+#[test]
+fn force_leave_wan_removes_a_server_of_another_datacenter() {
+    let near = member("n1").server_of(1).start();
+    let mut far = member("n2").server_of(1).arg("-datacenter=dc2").start();
+    far.cli_ok(&["join", "-wan", &near.address]);
+    let wait_status = |status: Option<&str>| {
+        wait_until(&format!("n2.dc2 to be {status:?}"), || near.wan_members().get("n2.dc2").copied() == status);
+    };
+    wait_status(Some("alive"));
+    far.kill();
+    wait_status(Some("failed"));
+    // as in Consul, only -wan reaches into another datacenter
+    for args in [&["force-leave", "n2.dc2"][..], &["force-leave", "-prune", "n2.dc2"], &["force-leave", "-wan", "n2"]] {
+        assert!(stderr(&near.cli(args)).contains("No node found"), "{args:?}");
+    }
+    near.cli_ok(&["force-leave", "-wan", "n2.dc2"]);
+    wait_status(Some("left"));
+    near.cli_ok(&["force-leave", "-wan", "-prune", "n2.dc2"]);
+    wait_status(None);
+}

@@ -23,7 +23,7 @@ pub struct Flags {
     /// Remove the member from the list of members at once.
     #[arg(long)]
     prune: bool,
-    /// Also in the pool of servers of all datacenters.
+    /// Only in the WAN pool, where members are named NODE.DATACENTER.
     #[arg(long)]
     wan: bool,
     #[arg(add = Known::Members.completer())]
