@@ -14,6 +14,8 @@ pub mod names;
 pub mod output;
 pub mod pattern;
 pub mod shell;
+mod signals;
+mod watchdog;
 pub mod words;
 
 pub use command::{Command, Context, Exit, OrExit, Run};
@@ -196,16 +198,13 @@ fn execute(cx: &Context, command: &Command, words: &[OsString]) -> i32 {
 /// Ends of messages about an address that no agent listens at.
 const NOBODY: [&str; 2] = ["connect: connection refused", "connect: no such file or directory"];
 
-/// Returns when the user (SIGINT) or the system (SIGTERM) asks the command to end.
+/// Returns when the command receives SIGINT, SIGTERM, SIGHUP or SIGQUIT.
 async fn interrupted() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let hooks = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
-    let (Ok(mut interrupt), Ok(mut terminate)) = hooks else {
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
+    match signals::ShutdownSignals::listen(&[]) {
+        Ok(mut signals) => {
+            signals.next().await;
+        }
+        Err(_) => std::future::pending().await,
     }
 }
 

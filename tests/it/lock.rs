@@ -214,3 +214,41 @@ fn arguments_are_checked_first() {
         assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(1), error), "{args:?}");
     }
 }
+
+/// Starts a lock whose child has a child of its own. Returns the process ID of that grandchild.
+fn lock_with_grandchild(agent: &TestAgent, prefix: &str) -> (Locking, String) {
+    let mut locking = Locking::start(agent, &[prefix, "ulimit -c 0; sleep 120 & echo $!; wait"]);
+    let mut pid = String::new();
+    locking.output.read_line(&mut pid).expect("a pipe");
+    assert!(lives(pid.trim()), "{pid}");
+    (locking, pid.trim().to_owned())
+}
+
+#[test]
+fn terminating_signals_end_the_child_and_release_the_lock() {
+    let agent = dev().start();
+    for signal in [Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1] {
+        let (locking, grandchild) = lock_with_grandchild(&agent, "a");
+        locking.signal(signal);
+        wait_until("the grandchild to end", || !lives(&grandchild));
+        assert_eq!(locking.finish().2, Some(0), "{signal}");
+        assert_eq!(sessions(&agent), 0, "{signal}");
+    }
+}
+
+#[test]
+fn sigkill_ends_the_child() {
+    let agent = dev().start();
+    let (locking, grandchild) = lock_with_grandchild(&agent, "a");
+    locking.signal(Signal::SIGKILL);
+    wait_until("the grandchild to end", || !lives(&grandchild));
+    assert_eq!(locking.finish().2, None);
+}
+
+#[test]
+fn sighup_is_ignored_under_nohup() {
+    let agent = dev().start();
+    let args = [BINARY, "lock", "a", "kill -HUP $PPID; sleep 0.3; echo survived"];
+    let output = run_cli("nohup", &args, &[("CONSUL_HTTP_ADDR", &agent.http_address())], b"");
+    assert_eq!(stdout(&output), "survived\n", "{}", stderr(&output));
+}

@@ -3,6 +3,8 @@
 use crate::connect::connect;
 use crate::flags::{Api, Server};
 use crate::names::Known;
+use crate::signals::ShutdownSignals;
+use crate::watchdog::Watchdog;
 use crate::{Command, Context, Exit, OrExit, Run};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
@@ -24,7 +26,8 @@ pub static COMMAND: Command = Command::new::<Flags>(
   Takes a lock under a prefix of keys and runs a child process while it is
   held. When the lock is lost, or nobody confirms it any more, the child and
   what it has started get a SIGTERM and, 5 seconds later, a SIGKILL: they have
-  ended before others can have the lock.
+  ended before others can have the lock. The same happens when this command
+  gets SIGINT, SIGTERM, SIGHUP or SIGQUIT. If it is killed, so is the child.
 
   With -n=1 there is one holder at a time; a larger value makes the lock a
   semaphore with that many holders. All who share a prefix must agree on it.
@@ -187,13 +190,36 @@ async fn attend(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals: &m
         return true;
     }
     plan.tell("Starting handler");
-    let mut child = match start(plan) {
+    let watchdog = Watchdog::start();
+    let child = match start(plan) {
         Ok(child) => child,
         Err(error) => {
             plan.cx.error(format!("Error starting handler: {error}"));
             return true;
         }
     };
+    let watchdog = watchdog.and_then(|mut watchdog| {
+        child.id().map_or(Ok(()), |pid| watchdog.arm(pid, !plan.pass_stdin))?;
+        Ok(watchdog)
+    });
+    if let Err(error) = &watchdog {
+        plan.cx.error(format!("Warning: the child survives if this command is killed: /bin/sh: {}", os_text(error)));
+    }
+    let failed = supervise(plan, lock, held, signals, child).await;
+    if let Ok(watchdog) = watchdog {
+        watchdog.disarm();
+    }
+    failed
+}
+
+/// Waits for the child, or ends it when the lock is lost or a signal arrives. Returns whether it failed by itself.
+async fn supervise(
+    plan: &Plan<'_>,
+    lock: &impl Exclusion,
+    held: &Held,
+    signals: &mut Signals,
+    mut child: Child,
+) -> bool {
     let reason = tokio::select! {
         status = child.wait() => {
             let failed = report(plan, status);
@@ -276,10 +302,9 @@ async fn end(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
     }
 }
 
-/// SIGINT and SIGTERM.
+/// The signals that would end or stop this command while its child runs on.
 struct Signals {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
+    shutdown: ShutdownSignals,
     /// Heard and ignored: the terminal would stop us and not the child, which would lose its lock.
     _stop: Option<tokio::signal::unix::Signal>,
 }
@@ -288,16 +313,12 @@ impl Signals {
     fn new(plan: &Plan<'_>) -> std::io::Result<Signals> {
         let stop = SignalKind::from_raw(Signal::SIGTSTP as i32);
         Ok(Signals {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
+            shutdown: ShutdownSignals::listen(&[Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGALRM])?,
             _stop: (!plan.pass_stdin).then(|| signal(stop)).transpose()?,
         })
     }
 
     async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::SIGINT,
-            _ = self.terminate.recv() => Signal::SIGTERM,
-        }
+        self.shutdown.next().await
     }
 }
