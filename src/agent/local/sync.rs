@@ -313,6 +313,9 @@ impl LocalState {
         }
         let result = catalog.register(request).await;
         let blocked = result.as_ref().err().map(refusal).is_some_and(|refusal| matches!(refusal, Refusal::Blocked));
+        if blocked {
+            self.push_statuses(catalog, &checks).await?;
+        }
         if result.is_ok() || blocked {
             self.settle_service(id, &service, &checks, result.is_ok());
         }
@@ -365,6 +368,7 @@ impl LocalState {
                 Ok(())
             }
             Err(error) if matches!(refusal(&error), Refusal::Blocked) => {
+                self.push_statuses(catalog, std::slice::from_ref(&check)).await?;
                 settle_check(&mut self.tables.write(), &check);
                 tracing::warn!(target: "agent", check = %id, "Check registration blocked by ACLs");
                 metrics::counter("acl.blocked.check.registration", 1);
@@ -375,6 +379,48 @@ impl LocalState {
                 Err(error)
             }
         }
+    }
+
+    /// Updates the status and output of checks with the agent token, after their own token was denied.
+    ///
+    /// Each request is built from the check that the catalog already has and carries no service, so the agent token never
+    /// registers or redefines anything, whatever its permissions are.
+    async fn push_statuses(&self, catalog: &dyn Catalog, checks: &[Arc<HealthCheck>]) -> Result<()> {
+        if checks.is_empty() {
+            return Ok(());
+        }
+        let base = RegisterRequest { skip_node_update: true, ..self.node_request() };
+        let query = NodeRequest {
+            datacenter: base.datacenter.clone(),
+            node: base.node.clone(),
+            query: QueryOptions { token: base.token.clone(), ..QueryOptions::default() },
+            ..NodeRequest::default()
+        };
+        let stored = match catalog.node_checks(query).await {
+            Err(error) if error.is_denial() => return Ok(()),
+            response => response?.health_checks,
+        };
+        for check in checks {
+            let Some(row) = stored.iter().find(|row| is_same_subject(row, check)) else { continue };
+            if row.status == check.status && row.output == check.output {
+                continue;
+            }
+            let update = HealthCheck { status: check.status.clone(), output: check.output.clone(), ..(**row).clone() };
+            let id = &check.check_id;
+            match catalog.register(RegisterRequest { check: Some(Arc::new(update)), ..base.clone() }).await {
+                Ok(()) => tracing::info!(target: "agent", check = %id, "Synced check status with the agent token"),
+                Err(error) => match refusal(&error) {
+                    Refusal::Blocked => tracing::error!(
+                        target: "agent", check = %id, status = %check.status, catalog_status = %row.status, %error,
+                        "neither the check's token nor the agent token may update it, so the catalog is out of date; \
+                         register it again with a valid token"
+                    ),
+                    Refusal::Unknown => {}
+                    Refusal::Failed => return Err(error),
+                },
+            }
+        }
+        Ok(())
     }
 
     fn deregister_request(&self) -> DeregisterRequest {
@@ -457,6 +503,11 @@ impl LocalState {
             }
         }
     }
+}
+
+/// Returns whether two checks have the same ID and belong to the same service, or both to the node.
+fn is_same_subject(a: &HealthCheck, b: &HealthCheck) -> bool {
+    a.check_id == b.check_id && a.service_id == b.service_id && a.service_name == b.service_name
 }
 
 fn settle_check(tables: &mut super::Tables, pushed: &Arc<HealthCheck>) {

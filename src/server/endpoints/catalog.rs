@@ -95,7 +95,7 @@ fn vet_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()> {
         }
         if check.service_id.is_empty() {
             owners.who.check(Resource::Node, Access::Write, node)?;
-        } else if !belongs(check, args) {
+        } else if !belongs(check, args) && !owners.may_update_status(node, check) {
             let Some(service) = owners.state.instance(node, &check.service_id) else {
                 let (service, check) = (&check.service_id, &check.check_id);
                 return Err(Error::of(

@@ -5,7 +5,8 @@
 
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_state::Snapshot;
-use tribune_types::{Error, NodeService, Result};
+use tribune_types::same::same_check;
+use tribune_types::{Error, HealthCheck, NodeService, Result};
 
 /// A writer, and what is stored.
 pub(crate) struct Owners<'a> {
@@ -38,6 +39,23 @@ impl Owners<'_> {
         }
         let stored = self.state.instance(node, &service.id);
         stored.map_or(Ok(()), |stored| self.stored(Resource::Service, &stored.service))
+    }
+
+    /// Returns whether `check` changes only the status and output of a stored check, and the caller has `node:write`.
+    ///
+    /// An agent needs this once the token of a service is gone. `node:write` already decides the health of every instance on
+    /// the node, because it may remove their checks and add failing node checks.
+    pub(crate) fn may_update_status(&self, node: &str, check: &HealthCheck) -> bool {
+        self.who.allows(Resource::Node, Access::Write, node)
+            && self.state.check(node, &check.check_id).is_some_and(|stored| {
+                let (status, output) = (check.status.clone(), check.output.clone());
+                let updated = HealthCheck { status, output, ..HealthCheck::clone(&stored) };
+                // `same_check` ignores these fields
+                let displayed = |row: &HealthCheck| (row.interval.clone(), row.timeout.clone(), row.exposed_port);
+                same_check(check, &updated)
+                    && displayed(check) == displayed(&stored)
+                    && (stored.kind.is_empty() || check.kind == stored.kind)
+            })
     }
 
     /// The check in the place of a new one, or one to be removed, belongs to its service, else to its node. Who may write the
