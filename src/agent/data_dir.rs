@@ -16,8 +16,19 @@ const LOCK: &str = ".lock";
 const SERVER_METADATA: &str = "server_metadata.json";
 
 /// What agents keep in their directory, tokens and keys among it. Other files there are somebody else's.
-const KEPT: [&str; 9] =
-    [LOCK, NODE_ID, SERVER_METADATA, "acl-tokens.json", "auto-config.json", "raft", "serf", "services", "checks"];
+const KEPT: [&str; 11] = [
+    LOCK,
+    NODE_ID,
+    SERVER_METADATA,
+    "acl-tokens.json",
+    "auto-config.json",
+    "auto-encrypt.json",
+    "raft",
+    "serf",
+    "services",
+    "checks",
+    "proxies",
+];
 
 /// An agent's hold on its data directory; another agent cannot take it while this lives.
 pub struct DataDir {
@@ -173,17 +184,16 @@ impl DataDir {
         }
     }
 
-    /// Refuses a server that was away for longer than `max_age`: the cluster may have moved on without it. A mark that a crash
-    /// has cut short still tells by its own age when the server was here.
+    /// Returns whether this server was offline for longer than `max_age`. If the mark is corrupt, its modification time counts.
     ///
     /// # Errors
-    /// The reference's advice, or a file that cannot be read.
-    pub fn check_absence(&self, max_age: GoDuration, now: SystemTime) -> Result<()> {
+    /// The file cannot be read.
+    pub fn was_offline_longer_than(&self, max_age: GoDuration, now: SystemTime) -> Result<bool> {
         let path = self.path.join(SERVER_METADATA);
         let found = fs::read(&path).and_then(|text| Ok((text, fs::metadata(&path)?.modified()?)));
         let (text, written) = match found {
             Ok(found) => found,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(cannot("read", &path, &error)),
         };
         let last_seen = match serde_json::from_slice::<ServerMetadata>(&text) {
@@ -194,13 +204,7 @@ impl DataDir {
                 unix_secs(written)
             }
         };
-        if unix_secs(now) - last_seen > max_age.0 / 1_000_000_000 {
-            return Err(Error::new(format!(
-                "refusing to rejoin cluster because server has been offline for more than the configured \
-                 server_rejoin_age_max ({max_age}) - consider wiping your data dir"
-            )));
-        }
-        Ok(())
+        Ok(unix_secs(now).saturating_sub(last_seen) > max_age.0 / 1_000_000_000)
     }
 
     /// Marks that the server is here; done at start and every hour. A full disk keeps no server from answering what it knows.
@@ -353,9 +357,9 @@ mod tests {
         }
         let week = GoDuration::secs(7 * 24 * 3600);
         empty(SERVER_METADATA, 0);
-        assert_eq!(data.check_absence(week, SystemTime::now()), Ok(()));
+        assert_eq!(data.was_offline_longer_than(week, SystemTime::now()), Ok(false));
         let late = SystemTime::now() + week.to_std() + Duration::from_secs(60);
-        assert!(data.check_absence(week, late).is_err(), "the time of the file says that it was away for too long");
+        assert_eq!(data.was_offline_longer_than(week, late), Ok(true), "the modification time counts");
         empty(NODE_ID, 0);
         let error = data.node_id("", true).expect_err("nobody knows the id").text;
         assert!(error.contains("node-id is empty") && error.contains("or delete "), "{error}");
@@ -432,19 +436,14 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_was_away_for_too_long_stays_away() {
+    fn absence_is_measured_from_the_last_mark() {
         let directory = tempfile::tempdir().expect("a directory");
         let data = open(&directory);
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let week = GoDuration::secs(7 * 24 * 3600);
-        assert_eq!(data.check_absence(week, now), Ok(()), "a new server has no mark");
+        assert_eq!(data.was_offline_longer_than(week, now), Ok(false), "a new server has no mark");
         data.mark_presence("", now).expect("written");
-        assert_eq!(data.check_absence(week, now + week.to_std()), Ok(()));
-        let error = data.check_absence(week, now + week.to_std() + Duration::from_secs(1)).expect_err("too long");
-        assert_eq!(
-            error.text,
-            "refusing to rejoin cluster because server has been offline for more than the configured \
-             server_rejoin_age_max (168h0m0s) - consider wiping your data dir"
-        );
+        assert_eq!(data.was_offline_longer_than(week, now + week.to_std()), Ok(false));
+        assert_eq!(data.was_offline_longer_than(week, now + week.to_std() + Duration::from_secs(1)), Ok(true));
     }
 }

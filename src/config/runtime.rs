@@ -110,7 +110,7 @@ settings! {
         reconnect_timeout_wan: GoDuration = "72h", Restart, "ReconnectTimeoutWAN";
         /// Time after which others forget this client agent.
         advertise_reconnect_timeout: GoDuration, Restart, "AdvertiseReconnectTimeout";
-        /// Longest absence after which a server may come back, at least 6h.
+        /// A server that was off for longer does not rejoin a cluster that has removed it. At least 6h.
         server_rejoin_age_max: GoDuration = "168h", Restart, "ServerRejoinAgeMax";
         /// Least TTL of a session; 0s means 10s.
         session_ttl_min: GoDuration, Restart, "SessionTTLMin";

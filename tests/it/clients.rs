@@ -250,12 +250,6 @@ fn a_client_agent_returns_after_any_time_and_keeps_no_mark_of_a_server() {
     assert!(!mark.exists(), "a client agent keeps the mark of a server");
     std::fs::write(&mark, r#"{"last_seen_unix": 1000000000}"#).expect("written");
     agent.restart_member();
-    let mut server = server().start();
-    server.kill();
-    std::fs::write(server.dir.join("data/server_metadata.json"), r#"{"last_seen_unix": 1000000000}"#).expect("written");
-    server.restart_no_wait();
-    assert_eq!(server.wait_exit(), Some(1));
-    assert!(server.log().contains("refusing to rejoin cluster because server has been offline"), "{}", server.log());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The process of an agent: start, signals, reload, leave, exit code (`spec/cli.md` 10).
 
+mod absence;
 pub mod memory;
 mod server;
 mod signals;
@@ -238,6 +239,12 @@ async fn start(
     // a second installation of the provider is refused and harmless
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (data_dir, node_id) = identity(&config)?;
+    if let Some(data_dir) = data_dir.as_ref().filter(|_| config.server) {
+        if data_dir.was_offline_longer_than(config.server_rejoin_age_max, SystemTime::now())? {
+            absence::check_membership(&config, &tls).await?;
+        }
+        data_dir.mark_presence(&node_id, SystemTime::now())?;
+    }
     let configured = auto::configure(&mut load, &mut config, &tls).await?;
     if !config.log.log_json {
         print!("{}", banner::text(&config, &node_id));
@@ -322,8 +329,6 @@ fn identity(config: &RuntimeConfig) -> Result<(Option<DataDir>, String)> {
     if config.server {
         data_dir.check_foreign_log()?;
         data_dir.check_lost_log()?;
-        data_dir.check_absence(config.server_rejoin_age_max, SystemTime::now())?;
-        data_dir.mark_presence(&id, SystemTime::now())?;
     }
     Ok((Some(data_dir), id))
 }

@@ -119,7 +119,7 @@ async fn server_port(config: &RuntimeConfig) -> Result<Port> {
 }
 
 /// Address and port of the server that others are told.
-fn server_address(config: &RuntimeConfig) -> Result<SocketAddr> {
+pub(super) fn server_address(config: &RuntimeConfig) -> Result<SocketAddr> {
     let advertised = config.advertise_addr.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let port = u16::try_from(config.ports.server).map_err(|_| Error::new("server-port must be greater than zero"))?;
     Ok(config.rpc_advertise_addr.unwrap_or(SocketAddr::new(advertised, port)))
@@ -151,6 +151,7 @@ fn server_config(
         leave_drain_time: config.performance.leave_drain_time.to_std(),
         raft_multiplier: config.performance.raft_multiplier,
         snapshots: snapshots(config),
+        replica_check_interval: config.raft.raft_verify_interval.to_std(),
         default_query_time: config.default_query_time.to_std(),
         max_query_time: config.max_query_time.to_std(),
         rpc_hold_timeout: config.performance.rpc_hold_timeout.to_std(),
