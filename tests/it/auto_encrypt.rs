@@ -30,7 +30,7 @@ fn files_of(authority: &Authority, name: &str) -> Files {
 }
 
 /// A client agent that asks for its certificate and knows the CA.
-fn asking(authority: &Authority) -> String {
+pub fn asking(authority: &Authority) -> String {
     format!(
         "encrypt = {KEY:?}
          tls {{ defaults {{ ca_file = {:?} verify_outgoing = true }} internal_rpc {{ verify_server_hostname = true }} }}

@@ -2,6 +2,7 @@
 
 use super::Welcome;
 use rand::RngExt;
+use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 use tribune_config::RuntimeConfig;
@@ -18,7 +19,8 @@ const RENEWAL: (i64, i64) = (60, 90);
 const SHORTEST: Duration = Duration::from_secs(1);
 
 /// Who the agent is.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
 pub(super) struct Wanted {
     pub datacenter: String,
     pub node: String,

@@ -100,15 +100,16 @@ impl Enrolled {
     /// The first way once more: with a certificate that has ended nobody answers on the usual one.
     async fn start_again(&self, agent: &Agent) -> Result<Welcome> {
         match &self.way {
-            Way::Encrypt(asker) => ask_certificate(asker, &self.wanted, agent.tokens()).await,
+            Way::Encrypt(asker, _) => ask_certificate(asker, &self.wanted, agent.tokens()).await,
             Way::Config(asker, _) => welcome_of(&ask_config(asker, &self.wanted, &agent.config()).await?),
         }
     }
 
-    /// Keeps the certificate on disk, where the configuration is kept.
+    /// Stores the certificate on disk.
     fn write(&mut self, welcome: &Welcome) {
-        if let Way::Config(_, kept) = &mut self.way {
-            kept.update(&welcome.cert, &welcome.roots);
+        match &mut self.way {
+            Way::Config(_, kept) => kept.update(&welcome.cert, &welcome.roots),
+            Way::Encrypt(_, stored) => stored.write(&self.wanted, welcome),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What servers give to a client agent: a certificate (`auto_encrypt`), or all of its configuration with one (`auto_config`;
 //! `spec/acl-and-tls.md` 16, 17).
 //!
-//! The agent asks before it starts anything, for as long as it takes. While it runs it follows the roots of the authority and
+//! Unless it has a valid certificate on disk, the agent starts nothing until a server responds. While it runs it follows the roots of the authority and
 //! gets a new certificate before the old one ends.
 
 mod ask;
@@ -10,12 +10,16 @@ mod file;
 mod holder;
 mod keep;
 mod pauses;
+mod stored;
 
 use super::refusals;
 use ask::Asker;
 use file::Kept;
 use holder::{Holder, Wanted};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::time::Duration;
+use stored::StoredCertificate;
 use tribune_acl::Tokens;
 use tribune_config::{self as config, Load, RuntimeConfig};
 use tribune_rpc::auto_config::{AutoConfigRequest, AutoConfigResponse, Protobuf};
@@ -26,6 +30,9 @@ use tribune_types::ca::{CaSignRequest, IndexedCaRoots, IssuedCert};
 use tribune_types::{Error, Result};
 
 pub(super) use configuration::common;
+
+/// How long an `auto_encrypt` client that has a valid certificate on disk waits for a new one at startup.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client agent that gets its certificate from servers.
 pub(super) struct Enrolled {
@@ -39,12 +46,14 @@ pub(super) struct Enrolled {
 /// How the first certificate was come by, and one is again when the agent was away for too long.
 enum Way {
     /// `auto_encrypt`
-    Encrypt(Asker),
+    Encrypt(Asker, StoredCertificate),
     /// `auto_config`
     Config(Asker, Box<Kept>),
 }
 
 /// What came with a certificate.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
 struct Welcome {
     cert: IssuedCert,
     roots: IndexedCaRoots,
@@ -122,9 +131,19 @@ pub(super) async fn encrypt(
     }
     let asker = Asker::for_encrypt(config, tls)?;
     let wanted = Wanted::of(config, &config.auto_encrypt.dns_san, &config.auto_encrypt.ip_san);
-    let welcome = ask_certificate(&asker, &wanted, tokens).await?;
+    let mut stored = StoredCertificate::of(config);
+    // servers come first: the cluster may have a new CA that does not accept the stored certificate
+    let request = ask_certificate(&asker, &wanted, tokens);
+    let welcome = match stored.read(&wanted) {
+        None => request.await?,
+        Some(restored) => tokio::time::timeout(STARTUP_TIMEOUT, request).await.unwrap_or_else(|_| {
+            tracing::warn!(target: "agent.auto_config", "no server issued a certificate, using the stored one");
+            Ok(restored)
+        })?,
+    };
+    stored.write(&wanted, &welcome);
     let holder = Holder::install(tls, welcome)?;
-    Ok(Some(Enrolled { wanted, way: Way::Encrypt(asker), tls: tls.clone(), holder }))
+    Ok(Some(Enrolled { wanted, way: Way::Encrypt(asker, stored), tls: tls.clone(), holder }))
 }
 
 /// Asks for a certificate until there is one.
