@@ -115,7 +115,8 @@ impl Agent {
     /// Registers stored checks again. One that this agent may not run, or no longer can, stays and is critical: without it its
     /// service would count as healthy. One without its service is set aside.
     fn restore_checks(&self, defined: &Defined) -> Result<()> {
-        for (id, stored) in self.inner.persistence.load_checks()? {
+        let (checks, corrupt) = self.inner.persistence.load_checks()?;
+        for (id, stored) in checks {
             if defined.checks.contains(&id) {
                 tracing::debug!(target: "agent", check = %id, "check exists, not restoring from file");
                 self.inner.persistence.purge_check(&id)?;
@@ -124,21 +125,26 @@ impl Agent {
             let mut check = stored.check;
             check.status = CheckStatus::Critical.as_str().to_owned();
             check.output.clear();
-            let restored = source_of(&stored.source).and_then(|source| {
-                let added = self.add_check(check.clone(), stored.chk_type, &stored.token, source, Persist::No);
-                added.or_else(|error| {
-                    bounds::check_row(&check)?;
-                    check.output = error.to_string();
-                    self.local().add_check(check, &stored.token, source.is_local())?;
-                    tracing::warn!(target: "agent", check = %id, error = %error, "check cannot run and stays critical");
-                    Ok(())
-                })
+            if let Err(error) = self.inner.persistence.store_check_owner(&check) {
+                tracing::warn!(target: "agent", check = %id, error = %error, "failed to record the owner of a check");
+            }
+            let source = source_of(&stored.source);
+            let is_local = source == Ok(Source::Local);
+            let added = source
+                .and_then(|source| self.add_check(check.clone(), stored.chk_type, &stored.token, source, Persist::No));
+            let restored: Result<()> = added.or_else(|error| {
+                bounds::check_row(&check)?;
+                check.output = error.to_string();
+                self.local().add_check(check, &stored.token, is_local)?;
+                tracing::warn!(target: "agent", check = %id, error = %error, "check cannot run and stays critical");
+                Ok(())
             });
             match restored {
                 Ok(()) => tracing::debug!(target: "agent", check = %id, "restored health check from file"),
                 Err(error) => self.inner.persistence.set_aside_check(&id, &error.to_string()),
             }
         }
+        corrupt.into_iter().for_each(|file| self.replace_corrupt_check(file));
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //! (`spec/services-and-checks.md` 2).
 
 use super::Source;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +10,10 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tribune_types::secret::hidden;
-use tribune_types::{CheckType, HealthCheck, NodeService};
+use tribune_types::{CheckStatus, CheckType, HealthCheck, NodeService};
 
 /// A service as stored.
 #[derive(Clone, derive_more::Debug, PartialEq, Serialize, Deserialize)]
@@ -48,6 +50,46 @@ pub struct PersistedCheck {
     #[serde(default)]
     pub source: String,
 }
+
+/// Identifies a check. It is stored apart from the check, so that a corrupt check file can be traced to its service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckOwner {
+    /// ID of the check.
+    #[serde(rename = "CheckID")]
+    pub check_id: String,
+    /// ID of its service; empty for a node check.
+    #[serde(rename = "ServiceID")]
+    pub service_id: String,
+}
+
+/// A file that could not be read or decoded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CorruptFile {
+    /// Its path.
+    pub path: PathBuf,
+    /// What is wrong with it.
+    pub reason: String,
+}
+
+impl CorruptFile {
+    /// Returns whether this is the file of the check or service with this ID.
+    pub fn belongs_to(&self, id: &str) -> bool {
+        name_of(&self.path) == file_name(id)
+    }
+
+    /// Returns the ID of the node check that replaces this check file if its owner is unknown.
+    pub fn fallback_check_id(&self) -> String {
+        format!("{CORRUPT_CHECK}{}", name_of(&self.path))
+    }
+
+    /// Moves the file to the `set-aside` directory.
+    pub fn set_aside(&self, what: &str) {
+        set_aside(&self.path, what, &self.reason);
+    }
+}
+
+/// The contents of a directory: values by ID, and the files that yielded none.
+pub type Loaded<T> = (BTreeMap<String, T>, Vec<CorruptFile>);
 
 /// Last result of a check as stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +134,9 @@ pub fn parse_source(text: &str) -> Option<Source> {
 const SERVICES: &str = "services";
 const CHECKS: &str = "checks";
 const CHECK_STATE: &str = "checks/state";
+const CHECK_OWNERS: &str = "checks/owners";
+/// Prefix of the ID of a node check that replaces a corrupt file of an unknown check.
+const CORRUPT_CHECK: &str = "_corrupt_check:";
 /// Folder for what cannot be used, beside the files that can.
 const SET_ASIDE: &str = "set-aside";
 /// Length of the file names of old versions (MD5 in hex).
@@ -101,9 +146,13 @@ const OLD_NAME: usize = 32;
 #[derive(Clone, Debug)]
 pub struct Persistence {
     root: Option<PathBuf>,
+    /// Corrupt check files, by the ID of the critical check that replaces each. They stay in place until that check is
+    /// registered or deregistered, so that another restart finds them again.
+    placeholders: Arc<Mutex<BTreeMap<String, CorruptFile>>>,
 }
 
-fn file_name(id: &str) -> String {
+/// Returns the name of the file for an ID.
+pub fn file_name(id: &str) -> String {
     Sha256::digest(id.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -114,7 +163,7 @@ fn now_secs() -> i64 {
 impl Persistence {
     /// Below this directory; states of checks that an old version left there get the names by which they are looked for.
     pub fn new(root: Option<PathBuf>) -> Persistence {
-        let persistence = Persistence { root };
+        let persistence = Persistence { root, placeholders: Arc::default() };
         if let Err(error) = persistence.rename_states() {
             tracing::error!(target: "agent", error = %error, "failed renaming check states");
         }
@@ -154,12 +203,45 @@ impl Persistence {
 
     /// Stores a check; on disk when it returns.
     pub fn store_check(&self, check: &PersistedCheck) -> io::Result<()> {
+        self.store_check_owner(&check.check)?;
         self.store(CHECKS, &check.check.check_id, check, true)
     }
 
-    /// Forgets a check and its last result.
+    /// Records which service a check belongs to, unless the record is current.
+    pub fn store_check_owner(&self, check: &HealthCheck) -> io::Result<()> {
+        let owner = CheckOwner { check_id: check.check_id.clone(), service_id: check.service_id.clone() };
+        if self.read_owner(&file_name(&owner.check_id)).as_ref() == Some(&owner) {
+            return Ok(());
+        }
+        self.store(CHECK_OWNERS, &owner.check_id, &owner, false)
+    }
+
+    fn read_owner(&self, name: &str) -> Option<CheckOwner> {
+        serde_json::from_slice(&fs::read(self.root.as_ref()?.join(CHECK_OWNERS).join(name)).ok()?).ok()
+    }
+
+    /// Returns the recorded owner of a corrupt check file.
+    pub fn check_owner(&self, file: &CorruptFile) -> Option<CheckOwner> {
+        self.read_owner(&name_of(&file.path)).filter(|owner| file.belongs_to(&owner.check_id))
+    }
+
+    /// Records that the check with this ID replaces a corrupt file.
+    pub fn add_placeholder(&self, id: &str, file: CorruptFile) {
+        self.placeholders.lock().insert(id.to_owned(), file);
+    }
+
+    /// Returns the ID of the check that replaces the corrupt file of the check `id`, if there is one.
+    pub fn placeholder_of(&self, id: &str) -> Option<String> {
+        let placeholders = self.placeholders.lock();
+        placeholders.iter().find(|(_, file)| file.belongs_to(id)).map(|(id, _)| id.clone())
+    }
+
+    /// Removes a check and its last result. A corrupt file that the check replaced is set aside.
     pub fn purge_check(&self, id: &str) -> io::Result<()> {
-        self.purge(CHECKS, id).and(self.purge(CHECK_STATE, id))
+        if let Some(file) = self.placeholders.lock().remove(id) {
+            file.set_aside("check");
+        }
+        self.purge(CHECKS, id).and(self.purge(CHECK_STATE, id)).and(self.purge(CHECK_OWNERS, id))
     }
 
     /// Stores the last result of a check, which is worth nothing after `time`.
@@ -187,15 +269,23 @@ impl Persistence {
             .try_for_each(|path| fs::remove_file(path?))
     }
 
-    /// The last result of a check whose time has not passed; an older one is deleted.
+    /// Returns the last result of a check, unless it has expired. A corrupt file yields a critical result, because the
+    /// check's initial status may be passing.
     pub fn load_check_state(&self, id: &str) -> Option<PersistedCheckState> {
         let path = self.path(CHECK_STATE, id)?;
-        let bytes = fs::read(&path).ok()?;
-        let state: PersistedCheckState = match serde_json::from_slice(&bytes) {
+        let state: PersistedCheckState = match read_json(&path) {
             Ok(state) => state,
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                return None;
+            }
             Err(error) => {
                 tracing::error!(target: "agent", file = %path.display(), error = %error, "failed decoding check state");
-                return None;
+                return Some(PersistedCheckState {
+                    check_id: id.to_owned(),
+                    output: format!("The last result of this check cannot be read from {}: {error}", path.display()),
+                    status: CheckStatus::Critical.as_str().to_owned(),
+                    expires: now_secs(),
+                });
             }
         };
         if state.expires > now_secs() {
@@ -208,11 +298,22 @@ impl Persistence {
 
     /// All stored services by id.
     pub fn load_services(&self) -> io::Result<BTreeMap<String, PersistedService>> {
-        self.load(SERVICES, "service", |service: &PersistedService| service.service.id.clone())
+        let (services, corrupt) =
+            self.load(SERVICES, "service", |service: &PersistedService| service.service.id.clone())?;
+        for file in corrupt {
+            match fs::read(&file.path) {
+                Ok(_) => file.set_aside("service"),
+                // it may be readable again at the next start
+                Err(error) => tracing::error!(
+                    target: "agent", file = %file.path.display(), %error, "cannot read service file, going on without it"
+                ),
+            }
+        }
+        Ok(services)
     }
 
-    /// All stored checks by id.
-    pub fn load_checks(&self) -> io::Result<BTreeMap<String, PersistedCheck>> {
+    /// Returns all stored checks by ID, and the corrupt check files.
+    pub fn load_checks(&self) -> io::Result<Loaded<PersistedCheck>> {
         self.load(CHECKS, "check", |check: &PersistedCheck| check.check.check_id.clone())
     }
 
@@ -234,37 +335,39 @@ impl Persistence {
         Ok(())
     }
 
-    /// Reads a directory. A file that says nothing we understand is set aside, one that cannot be read stays where it is, and
-    /// both are named in a warning; files with an old name get the new one.
-    fn load<T>(&self, directory: &str, what: &str, id_of: impl Fn(&T) -> String) -> io::Result<BTreeMap<String, T>>
+    /// Reads a directory and renames files that have an old name. An unusable file that no agent can have written is set aside.
+    fn load<T>(&self, directory: &str, what: &str, id_of: impl Fn(&T) -> String) -> io::Result<Loaded<T>>
     where
         T: for<'de> Deserialize<'de>,
     {
-        let mut found = BTreeMap::new();
-        let Some(root) = &self.root else { return Ok(found) };
+        let (mut found, mut corrupt) = (BTreeMap::new(), Vec::new());
+        let Some(root) = &self.root else { return Ok((found, corrupt)) };
         let entries = match fs::read_dir(root.join(directory)) {
             Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((found, corrupt)),
             Err(error) => return Err(error),
         };
         for entry in entries {
             let path = entry?.path();
-            if path.is_dir() {
+            let name = name_of(&path);
+            let is_hash = name.len() >= OLD_NAME && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if path.is_dir() && !is_hash {
                 continue;
             }
-            if path.as_os_str().to_string_lossy().ends_with("tmp") {
+            if name.ends_with("tmp") {
                 tracing::warn!(target: "agent", file = %path.display(), "Ignoring temporary {what} file");
                 continue;
             }
-            let bytes = match fs::read(&path) {
-                Ok(bytes) => bytes,
-                Err(error) => {
-                    tracing::error!(target: "agent", file = %path.display(), error = %error, "cannot read {what} file, going on without it");
+            let value = read_json(&path).and_then(|value: T| match id_of(&value).is_empty() {
+                true => Err(io::Error::other("it has no ID")),
+                false => Ok(value),
+            });
+            let value = match value {
+                Ok(value) => value,
+                Err(error) if is_hash => {
+                    corrupt.push(CorruptFile { path, reason: error.to_string() });
                     continue;
                 }
-            };
-            let value: T = match serde_json::from_slice(&bytes) {
-                Ok(value) => value,
                 Err(error) => {
                     set_aside(&path, what, &error.to_string());
                     continue;
@@ -277,7 +380,7 @@ impl Persistence {
             }
             found.insert(id, value);
         }
-        Ok(found)
+        Ok((found, corrupt))
     }
 
     /// Takes a stored service out of use, keeps its file and says so.
@@ -289,6 +392,14 @@ impl Persistence {
     pub fn set_aside_check(&self, id: &str, reason: &str) {
         self.path(CHECKS, id).into_iter().for_each(|path| set_aside(&path, "check", reason));
     }
+}
+
+fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
+    let bytes = fs::read(path)?;
+    if super::data_dir::is_blank(&bytes) {
+        return Err(io::Error::other("the file is empty"));
+    }
+    Ok(serde_json::from_slice(&bytes)?)
 }
 
 /// Moves a file that cannot be used to a folder beside it: nothing overwrites it there, and somebody can mend it.
@@ -405,7 +516,7 @@ mod tests {
         );
         fs::create_dir(directory.path().join("checks")).expect("made");
         fs::write(directory.path().join("checks/75688b0220ad16c4e02152b6c2b56424"), recorded).expect("written");
-        let loaded = persistence.load_checks().expect("loaded");
+        let (loaded, _) = persistence.load_checks().expect("loaded");
         let (check, runner) = (&loaded["disk"].check, loaded["disk"].chk_type.as_ref().expect("it runs"));
         assert_eq!((check.name.as_str(), check.service_tags.len(), runner.ttl.to_std().as_secs()), ("disk", 0, 3600));
     }

@@ -205,6 +205,9 @@ impl Agent {
         let (run, exposed_port) = run.unzip();
         check.exposed_port = exposed_port.unwrap_or(0);
         let prepared = run.as_ref().map(|run| self.prepare(&id, run)).transpose()?;
+        if let Some(placeholder) = self.inner.persistence.placeholder_of(&id) {
+            self.drop_check(&placeholder);
+        }
         let existing = self.local().check(&id);
         let kept = match (&existing, &run) {
             (None, Some(_)) => self.inner.persistence.load_check_state(&id),
