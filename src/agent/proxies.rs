@@ -2,6 +2,7 @@
 //! (`connect.run_sidecars`). Each answers for itself: whatever ends one starts it anew and leaves the others alone.
 
 use super::local::content_hash;
+use super::proxy_cache::CachedSource;
 use super::{Agent, Inner};
 use futures::future::{BoxFuture, join, join_all};
 use std::collections::BTreeMap;
@@ -67,6 +68,10 @@ impl Agent {
     pub(super) fn run_proxies(&self, wanted: bool) {
         let mut proxies = self.inner.proxies.lock();
         proxies.directories.send_replace(self.allowed_proxy_dirs());
+        if proxies.follower.is_none() {
+            let services = self.local().services().into_iter().filter(|(_, service)| wanted && is_ours(service));
+            self.retain_proxy_caches(&services.map(|(id, _)| id).collect::<Vec<_>>());
+        }
         match (wanted, &proxies.follower) {
             (true, None) => {
                 let (end, ended) = oneshot::channel();
@@ -144,7 +149,7 @@ impl Agent {
     }
 
     /// The token with which a proxy asks: that of its registration, else the default one. Without access control all ask the same.
-    fn token_of_proxy(&self, id: &str) -> String {
+    pub(super) fn token_of_proxy(&self, id: &str) -> String {
         if !self.config().acl.enabled {
             return String::new();
         }
@@ -238,7 +243,11 @@ async fn keep(
     mut ended: oneshot::Receiver<Duration>,
 ) {
     loop {
-        let source = Arc::new(Inside::new(agent.clone(), &id));
+        let cache = CachedSource::start(&agent, &id);
+        let source: Arc<dyn Source> = match &cache {
+            Some(cache) => cache.clone(),
+            None => Arc::new(Inside::new(agent.clone(), &id)),
+        };
         let sidecar = Sidecar::start_confined(source, &id, paths.clone());
         let grace = tokio::select! {
             () = notice(&agent, &id, &sidecar) => {
@@ -250,6 +259,10 @@ async fn keep(
         if let Some(grace) = grace {
             if let Some(inner) = agent.upgrade() {
                 Agent { inner }.report_violation(&id, None);
+            }
+            // any other grace period means that the agent is shutting down
+            if let Some(cache) = cache.filter(|_| grace == GRACE) {
+                cache.discard().await;
             }
             return sidecar.stop(grace).await;
         }
@@ -437,7 +450,7 @@ impl Inside {
     }
 
     /// The registration, when it is another one than that with this hash.
-    async fn registration(&self, id: &str, seen: &Seen) -> Result<(Arc<NodeService>, Seen)> {
+    pub(super) async fn registration(&self, id: &str, seen: &Seen) -> Result<(Arc<NodeService>, Seen)> {
         let missing = || Error::new("the proxy is not registered");
         if let Some(node) = &self.node {
             let args = NodeRequest { node: node.clone(), ..Default::default() };
@@ -459,7 +472,7 @@ impl Inside {
         }
     }
 
-    async fn answer(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen)> {
+    pub(super) async fn answer(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen)> {
         macro_rules! told {
             ($name:ident, $asked:expr) => {{
                 let (reply, seen) = $asked.await?;

@@ -55,6 +55,9 @@ pub trait Source: Send + Sync + 'static {
     fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, Result<Answer, QueryError>> {
         Box::pin(async move { Ok(self.ask(question, &Seen::new()).await?.0) })
     }
+
+    /// Receives the results and rejections that a running proxy currently uses, whenever they may have changed.
+    fn record_inputs(&self, _inputs: &mut dyn Iterator<Item = (&Question, &Fact)>) {}
 }
 
 /// An answer that has come, or why none has.
@@ -150,6 +153,10 @@ async fn follow(
             is_started = is_local_known && unresolved().next().is_none();
             remote_deadline = (is_local_known && !is_started)
                 .then(|| remote_deadline.unwrap_or_else(|| Instant::now() + REMOTE_TIMEOUT));
+        }
+        if is_started {
+            let resolved = open.iter().filter(|(_, open)| open.is_resolved);
+            source.record_inputs(&mut resolved.filter_map(|(question, open)| Some((question, open.fact.as_ref()?))));
         }
         if let Some(state) = state.filter(|state| is_started && *state != *before) {
             publish_kind.send_replace(kind);

@@ -1,0 +1,123 @@
+//! A client agent that restarts while the servers are down uses the certificates and proxy inputs on its disk.
+
+use crate::auto_encrypt::{asking, handing_out};
+use crate::support::cluster::*;
+use crate::support::mesh::*;
+use crate::support::tls::*;
+use crate::support::*;
+use serde_json::json;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+const RUN: &str = "connect { enabled = true run_sidecars = true }";
+
+fn mode(path: &Path) -> u32 {
+    std::fs::metadata(path).expect("a file").permissions().mode() & 0o777
+}
+
+fn cache_files(agent: &TestAgent) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(agent.dir.join("data/proxies")).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.extension().is_none()).collect()
+}
+
+/// Waits until the cache file of a proxy contains all these strings.
+#[track_caller]
+fn wait_cached(agent: &TestAgent, strings: &[&str]) {
+    wait_until(&format!("{strings:?} in a cache file"), || {
+        cache_files(agent).iter().filter_map(|path| std::fs::read(path).ok()).any(|bytes| {
+            let contents = String::from_utf8_lossy(&bytes);
+            strings.iter().all(|string| contents.contains(string))
+        })
+    });
+}
+
+#[test]
+fn auto_encrypt_client_starts_with_its_stored_certificate() {
+    let authority = Authority::new("one");
+    let settings = handing_out(&authority, "dc1");
+    let mut cluster = cluster_with(1, |server| server.file("tls.hcl", &settings));
+    let mut client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
+    client.write("a", "1");
+    assert_eq!(mode(&client.dir.join("data/auto-encrypt.json")), 0o600);
+    cluster.servers[0].kill();
+    client.restart_member();
+    assert!(client.log().contains("using the stored one"));
+    cluster.servers[0].restart_member();
+    assert_eq!(client.read("a").as_deref(), Some("1"));
+}
+
+#[test]
+fn sidecars_start_from_disk_and_enforce_intentions() {
+    let mut cluster = cluster_with(1, |server| server.acl().hcl("connect { enabled = true }"));
+    let mut agent = cluster.client("c1").acl().hcl(RUN).start();
+    wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
+    // an HTTP check makes a proxy wait for the entries that may expose it
+    let check = json!({ "HTTP": format!("http://127.0.0.1:{}/", web_server("db")), "Interval": "1s" });
+    decide(&agent, "*", "db", "allow");
+    decide(&agent, "web", "db", "allow");
+    service(&agent, "db", parrot("db")).with("Check", check).register(&agent);
+    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    service(&agent, "batch", 1).uses(&agent, "db", 5433).register(&agent);
+    let [from_web, from_batch] = [5432, 5433].map(|port| format!("{}:{port}", agent.address));
+    reaches(&from_web, "db");
+    reaches(&from_batch, "db");
+    decide(&agent, "batch", "db", "deny");
+    wait_cached(&agent, &["Leaf(\"db\")", "batch"]);
+    for leaf in ["Leaf(\"web\")", "Leaf(\"batch\")"] {
+        wait_cached(&agent, &[leaf, "db-sidecar-proxy", "db-up"]);
+    }
+    assert!(cache_files(&agent).iter().all(|path| mode(path) == 0o600));
+
+    cluster.servers[0].kill();
+    // the second restart shows that an outage does not use up the cache
+    for _ in 0..2 {
+        let denials = agent.log().matches("batch => db").count();
+        agent.restart_no_wait();
+        reaches(&from_web, "db");
+        wait_until("a denial", || {
+            assert!(greeting(&from_batch).is_none(), "a denied connection passed");
+            agent.log().matches("batch => db").count() > denials
+        });
+    }
+
+    cluster.servers[0].restart_member();
+    wait_until("a leader", || cluster.servers[0].known_leader().is_some());
+    decide(&cluster.servers[0], "web", "db", "deny");
+    wait_until("the new intention", || greeting(&from_web).is_none());
+
+    // with a server running, stored intentions are not used
+    decide(&cluster.servers[0], "batch", "db", "allow");
+    reaches(&from_batch, "db");
+    agent.kill();
+    decide(&cluster.servers[0], "batch", "db", "deny");
+    decide(&cluster.servers[0], "web", "db", "allow");
+    agent.restart_no_wait();
+    wait_until("traffic", || {
+        assert!(greeting(&from_batch).is_none(), "a stored intention was used");
+        greeting(&from_web).is_some()
+    });
+    wait_until("three cache files", || cache_files(&agent).len() == 3);
+    agent.put_ok("/v1/agent/service/deregister/batch", "");
+    wait_until("the key of batch to be removed", || cache_files(&agent).len() == 2);
+}
+
+#[test]
+fn sidecars_use_stored_certificates_while_servers_have_no_leader() {
+    let mut cluster = cluster_with(2, |server| server.acl().hcl("connect { enabled = true }"));
+    let mut agent = cluster.client("c1").acl().hcl(RUN).start();
+    wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
+    decide(&agent, "web", "db", "allow");
+    service(&agent, "db", parrot("db")).register(&agent);
+    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    let db = format!("{}:5432", agent.address);
+    reaches(&db, "db");
+    wait_cached(&agent, &["Leaf(\"db\")"]);
+    wait_cached(&agent, &["Leaf(\"web\")", "db-up"]);
+    let follower = cluster.follower();
+    wait_until("replication", || {
+        cluster.servers[follower].ask_json("/v1/health/connect/db?stale&passing")[0].is_object()
+    });
+    cluster.servers[1 - follower].kill();
+    agent.restart_no_wait();
+    reaches(&db, "db");
+}
