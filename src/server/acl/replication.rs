@@ -1,6 +1,7 @@
 //! How the copying of policies, roles and tokens goes; the copying itself is a duty of the leader
 //! (`spec/acl-and-tls.md` 11).
 
+use crate::leader::rollback::Pauses;
 use crate::{AnsweredBy, Endpoint, Server};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -11,12 +12,16 @@ use tribune_types::{Result, Timestamp};
 
 /// What a leader tells of its copying.
 #[derive(Default)]
-pub(crate) struct Replication(Mutex<AclReplicationStatus>);
+pub(crate) struct Replication {
+    status: Mutex<AclReplicationStatus>,
+    /// Covers all replicated data, not only ACLs.
+    pub(crate) pauses: Pauses,
+}
 
 impl Replication {
     /// It begins, with or without tokens.
     pub(crate) fn start(&self, source: &str, tokens: bool) {
-        *self.0.lock() = AclReplicationStatus {
+        *self.status.lock() = AclReplicationStatus {
             enabled: true,
             running: true,
             source_datacenter: source.to_owned(),
@@ -27,25 +32,29 @@ impl Replication {
 
     /// It is another server's business now.
     pub(crate) fn stop(&self) {
-        self.0.lock().running = false;
+        self.status.lock().running = false;
     }
 
     /// A round succeeded; `note` tells of what.
     pub(crate) fn succeeded(&self, note: impl FnOnce(&mut AclReplicationStatus)) {
-        let mut status = self.0.lock();
+        let mut status = self.status.lock();
         status.last_success = Timestamp::now();
         note(&mut status);
     }
 
     /// A round failed.
     pub(crate) fn failed(&self, why: &str) {
-        let mut status = self.0.lock();
+        let mut status = self.status.lock();
         status.last_error = Timestamp::now();
         why.clone_into(&mut status.last_error_message);
     }
 
     fn get(&self) -> AclReplicationStatus {
-        self.0.lock().clone()
+        let status = self.status.lock().clone();
+        match self.pauses.acl_message() {
+            Some(last_error_message) => AclReplicationStatus { running: false, last_error_message, ..status },
+            None => status,
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use super::authority::{active, keep, serial, store};
 use super::provider::{Signer, key_id, state_id, trust_domain};
 use super::settings::BuiltIn;
+use crate::leader::rollback::{self, Replicated};
 use crate::{AnsweredBy, Endpoint, Server};
 use futures::future::BoxFuture;
 use tribune_acl::{Access, Resource};
@@ -54,6 +55,7 @@ pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<
     let query = QueryOptions { min_query_index: *seen, max_query_time: wait, token, ..QueryOptions::default() };
     let roots = server.ask_primary::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
     let index = roots.meta.index;
+    rollback::verify(server, Replicated::CaRoots, index).await?;
     ensure(server, &roots).await?;
     *seen = if index < *seen { 0 } else { index.max(1) };
     Ok(())

@@ -1,6 +1,7 @@
 //! The certificate authority: made by the first leader, given another root in time, and cleared of roots whose time is over
 //! (`spec/mesh.md` 4.2).
 
+use super::rollback::{self, Replicated};
 use crate::{Server, ca};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -58,6 +59,11 @@ async fn secondary(server: &Server) {
         match ca::follow_primary(server, &mut seen).await {
             Ok(()) => pauses = Pauses(0),
             Err(error) => {
+                // the index may belong to a state that the primary has lost
+                seen = 0;
+                if rollback::wait_if_paused(server, Replicated::CaRoots).await {
+                    continue;
+                }
                 tracing::error!(target: "agent.server.connect", error = %error.text, "Failed to initialize Connect CA");
                 pauses.wait().await;
             }

@@ -3,6 +3,7 @@
 
 use super::copies::Copies;
 use super::pace::Pace;
+use super::rollback::{self, Replicated};
 use crate::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(super) async fn bootstrap(server: &Server) {
 
 /// Copies the entries of the primary datacenter; runs in the others.
 pub(super) const COPIES: Copies = Copies {
-    what: "config entries",
+    kind: Replicated::ConfigEntries,
     status: &STATUS,
     index: &INDEX,
     round: |server, last, apply| Box::pin(round(server, last, apply)),
@@ -54,7 +55,7 @@ pub(super) const COPIES: Copies = Copies {
 async fn round(server: &Server, last: Index, apply: &mut Pace) -> Result<Index> {
     let acl = &server.config().acl;
     let token = acl.tokens.replication();
-    let query = QueryOptions { token, allow_stale: true, min_query_index: last, ..QueryOptions::default() };
+    let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
     let args = ConfigEntryListAllRequest {
         datacenter: acl.primary_datacenter.clone(),
         kinds: Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect(),
@@ -64,6 +65,7 @@ async fn round(server: &Server, last: Index, apply: &mut Pace) -> Result<Index> 
     if theirs.meta.results_filtered_by_acls {
         return Err(Error::new("the replication token may not read all config entries"));
     }
+    rollback::verify(server, Replicated::ConfigEntries, theirs.meta.index).await?;
     let ours = server.store().snapshot().config_entries(&mut WatchSet::none(), None).1;
     make(server, difference(&ours, &theirs.entries), apply).await?;
     Ok(theirs.meta.index)

@@ -2,6 +2,7 @@
 //! changed.
 
 use super::pace::{Backoff, NO_TOKEN, Pace};
+use super::rollback::{self, Replicated};
 use crate::Server;
 use futures::future::BoxFuture;
 use std::time::Duration;
@@ -20,8 +21,8 @@ type Round = for<'a> fn(&'a Server, Index, &'a mut Pace) -> BoxFuture<'a, Result
 
 /// What is copied.
 pub(super) struct Copies {
-    /// Its name, in logs.
-    pub what: &'static str,
+    /// The kind of data.
+    pub kind: Replicated,
     /// Whether it goes well.
     pub status: &'static Gauge,
     /// How far it is.
@@ -56,7 +57,10 @@ impl Copies {
                 Err(error) => {
                     last = 0;
                     self.status.set(0.0);
-                    let (what, error) = (self.what, &error.text);
+                    if rollback::wait_if_paused(&server, self.kind).await {
+                        continue;
+                    }
+                    let (what, error) = (self.kind.name(), &error.text);
                     let text = "replication error (will retry if still leader)";
                     match (self.matters)(&server) {
                         true => tracing::warn!(target: "agent.server.replication", what, error, "{text}"),

@@ -3,6 +3,7 @@
 
 use super::copies::{Copies, sees_nothing};
 use super::pace::{Backoff, NO_TOKEN, Pace};
+use super::rollback::{self, Replicated};
 use crate::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Copies the states of the primary datacenter; runs in the others.
 pub(super) const COPIES: Copies = Copies {
-    what: "federation states",
+    kind: Replicated::FederationStates,
     status: &STATUS,
     index: &INDEX,
     round: |server, last, apply| Box::pin(round(server, last, apply)),
@@ -101,9 +102,10 @@ async fn tell_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Res
 async fn round(server: &Server, last: Index, pace: &mut Pace) -> Result<Index> {
     let acl = &server.config().acl;
     let token = acl.tokens.replication();
-    let query = QueryOptions { token, allow_stale: true, min_query_index: last, ..QueryOptions::default() };
+    let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
     let args = DcRequest { datacenter: acl.primary_datacenter.clone(), query, ..DcRequest::default() };
     let theirs = server.ask_datacenter::<FederationStateList>(acl.primary_datacenter.clone(), &args).await?;
+    rollback::verify(server, Replicated::FederationStates, theirs.meta.index).await?;
     let ours = server.store().snapshot().federation_states(&mut WatchSet::none()).1;
     for (op, state) in difference(&ours, &theirs.states) {
         pace.wait(1).await;

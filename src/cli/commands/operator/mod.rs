@@ -2,6 +2,7 @@
 
 pub mod autopilot;
 pub mod raft;
+pub mod resume_replication;
 pub mod usage;
 
 use crate::Command;

@@ -5,6 +5,7 @@
 //! is fetched and stored, what is gone there is removed here.
 
 use super::super::pace::{Backoff, NO_TOKEN, Pace};
+use super::super::rollback::{self, Replicated};
 use crate::Server;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -45,6 +46,8 @@ pub(super) trait ReplicatedKind {
     const NAME: &'static str;
     /// Its name, in metrics.
     const METRIC: &'static str;
+    /// Its kind, for rollback detection.
+    const KIND: Replicated;
 
     /// Index of the primary's table and what is in it.
     async fn theirs(server: &Server, options: QueryOptions) -> Result<(Index, Versions, Vec<Arc<Self::Row>>)>;
@@ -103,14 +106,17 @@ pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
             }
             Err(Trouble::Failed(error)) => {
                 last = 0;
+                server.inner.acl_replication.failed(&error.text);
+                gauge(&format!("leader.replication.{}.status", K::METRIC), 0.0);
+                if rollback::wait_if_paused(server, K::KIND).await {
+                    continue;
+                }
                 tracing::warn!(
                     target: "agent.server.replication.acl",
                     r#type = %K::NAME,
                     error = %error.text,
                     "ACL replication error (will retry if still leader)",
                 );
-                server.inner.acl_replication.failed(&error.text);
-                gauge(&format!("leader.replication.{}.status", K::METRIC), 0.0);
                 failures.wait().await;
             }
         }
@@ -123,13 +129,14 @@ fn options(server: &Server, last: Index) -> Result<QueryOptions, Trouble> {
     if token.is_empty() {
         return Err(Trouble::NoToken);
     }
-    Ok(QueryOptions { token, allow_stale: true, min_query_index: last, ..QueryOptions::default() })
+    Ok(QueryOptions { token, min_query_index: last, ..QueryOptions::default() })
 }
 
 /// One comparison with the primary; the index that the copies are good for.
 async fn round<K: ReplicatedKind>(server: &Server, last: Index, apply: &mut Pace) -> Result<Index, Trouble> {
     let (index, theirs, mut rows) = K::theirs(server, options(server, last)?).await?;
-    // an index that went back is that of another state
+    rollback::verify(server, K::KIND, index).await?;
+    // an operator may have accepted a rollback
     let last = if index < last { 0 } else { last };
     let (gone, wanted) = difference(&K::ours(server), &theirs, last);
     for ids in gone.chunks(BATCH_DELETES) {
@@ -189,6 +196,7 @@ impl ReplicatedKind for Policies {
     type Row = AclPolicy;
     const NAME: &'static str = "policy";
     const METRIC: &'static str = "acl-policies";
+    const KIND: Replicated = Replicated::Policies;
 
     async fn theirs(server: &Server, query: QueryOptions) -> Result<(Index, Versions, Vec<Arc<AclPolicy>>)> {
         let args = AclPolicyListRequest { datacenter: primary(server), query };
@@ -232,6 +240,7 @@ impl ReplicatedKind for Roles {
     type Row = AclRole;
     const NAME: &'static str = "role";
     const METRIC: &'static str = "acl-roles";
+    const KIND: Replicated = Replicated::Roles;
 
     async fn theirs(server: &Server, query: QueryOptions) -> Result<(Index, Versions, Vec<Arc<AclRole>>)> {
         let args = AclRoleListRequest { datacenter: primary(server), query, ..AclRoleListRequest::default() };
@@ -277,6 +286,7 @@ impl ReplicatedKind for Tokens {
     type Row = AclToken;
     const NAME: &'static str = "token";
     const METRIC: &'static str = "acl-tokens";
+    const KIND: Replicated = Replicated::Tokens;
 
     async fn theirs(server: &Server, query: QueryOptions) -> Result<(Index, Versions, Vec<Arc<AclToken>>)> {
         let args = AclTokenListRequest {
