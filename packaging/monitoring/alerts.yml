@@ -51,6 +51,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is {{ $value | humanize }} entries behind"
           description: "It restores a snapshot, or its disk or CPU does not keep up."
+      - alert: TribuneReplicaDiverged
+        expr: max by (job) (consul_raft_replica_mismatches) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "the servers do not have the same state"
+          description: "tribune health names the server. See docs/operations.md, A replica has diverged."
       - alert: TribuneFollowersSilent
         expr: consul_raft_leader_lastContact{quantile="0.9"} > 500
         for: 2m

@@ -84,6 +84,22 @@ tests:
           - { labels: '{alertname="TribuneNoFailureTolerance"}', value: 1 }
           - { labels: '{alertname="TribuneElections"}', value: 1 }
 
+  - name: a replica diverges and is replaced
+    interval: 1m
+    input_series:
+      - { series: 'consul_raft_replica_mismatches{job="tribune",instance="a"}', values: "0x5 1x5 0x5" }
+      - { series: 'consul_raft_replica_mismatches{job="tribune",instance="b"}', values: "0x5 1x5 0x5" }
+    alert_rule_test:
+      - { alertname: TribuneReplicaDiverged, eval_time: 4m, exp_alerts: [] }
+      - alertname: TribuneReplicaDiverged
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { job: tribune, severity: critical }
+            exp_annotations:
+              summary: "the servers do not have the same state"
+              description: "tribune health names the server. See docs/operations.md, A replica has diverged."
+      - { alertname: TribuneReplicaDiverged, eval_time: 15m, exp_alerts: [] }
+
   - name: a single server has no tolerance to lose
     interval: 1m
     input_series:

@@ -105,6 +105,13 @@ impl Agent {
             Delegate::Server(server) => {
                 stats.insert("consul".to_owned(), server.stats());
                 stats.insert("raft".to_owned(), server.raft().stats());
+                let supported = server.config().cluster_versions;
+                let versions = group([
+                    ("current", server.raft().cluster_version().to_string()),
+                    ("supported_max", supported.max.to_string()),
+                    ("supported_min", supported.min.to_string()),
+                ]);
+                stats.insert("cluster_version".to_owned(), versions);
                 if let Some(wan) = self.wan() {
                     stats.insert("serf_wan".to_owned(), wan.stats());
                 }

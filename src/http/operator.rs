@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tribune_rpc::method::{
     CatalogListDatacenters, CatalogListNodes, OperatorAutopilotGetConfiguration, OperatorAutopilotSetConfiguration,
-    OperatorRaftGetConfiguration, OperatorRaftRemovePeer, OperatorRaftTransferLeader, OperatorServerHealth,
-    OperatorUsage,
+    OperatorRaftGetConfiguration, OperatorRaftRemovePeer, OperatorRaftTransferLeader, OperatorRaftVerify,
+    OperatorServerHealth, OperatorUsage,
 };
 use tribune_types::operator::{ServerHealth, UsageReport};
+use tribune_types::replicas::ReplicaCheckRequest;
 use tribune_types::requests::{AutopilotSetRequest, DcRequest, RaftRemovePeerRequest, TransferLeaderRequest};
 use tribune_types::{Error, QueryOptions, Result, StringMap};
 
@@ -23,6 +24,7 @@ routes! {
     "/v1/operator/raft/configuration" "GET" raft_configuration, READ;
     "/v1/operator/raft/peer" "DELETE" raft_peer;
     "/v1/operator/raft/transfer-leader" "POST" transfer_leader, PARTITION;
+    "/v1/operator/raft/verify" "POST" verify_replicas;
     "/v1/operator/autopilot/configuration" "GET,PUT" autopilot_configuration, READ;
     "/v1/operator/autopilot/health" "GET" autopilot_health, READ;
     "/v1/operator/autopilot/state" "GET" autopilot_state, READ;
@@ -62,6 +64,12 @@ async fn transfer_leader(call: &mut Call<'_>) -> Result<Answer> {
     let request = TransferLeaderRequest { datacenter: call.datacenter(), id, token: call.token() };
     call.agent.call::<OperatorRaftTransferLeader>(request).await?;
     call.json(&json!({ "Success": true }))
+}
+
+async fn verify_replicas(call: &mut Call<'_>) -> Result<Answer> {
+    let request = ReplicaCheckRequest { datacenter: call.datacenter(), token: call.token() };
+    let report = call.agent.call::<OperatorRaftVerify>(request).await?;
+    call.json(&report)
 }
 
 async fn autopilot_configuration(call: &mut Call<'_>) -> Result<Answer> {

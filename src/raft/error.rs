@@ -20,6 +20,8 @@ pub enum RaftError {
         /// What an operator can do about it.
         advice: &'static str,
     },
+    /// The data belongs to a cluster whose version this release does not support.
+    UnsupportedVersion(tribune_state::UnsupportedVersion),
     /// A setting cannot be used.
     Config(String),
     /// The consensus engine refused to start.
@@ -60,6 +62,7 @@ impl fmt::Display for RaftError {
             RaftError::Corrupt { path, reason, advice } => {
                 write!(f, "{} is damaged: {reason}. {advice}", path.display())
             }
+            RaftError::UnsupportedVersion(error) => write!(f, "{error}"),
             RaftError::Config(text) | RaftError::Engine(text) => f.write_str(text),
         }
     }

@@ -56,6 +56,7 @@ mod serve;
 mod snapshots;
 mod spread;
 mod start;
+mod version;
 
 #[cfg(test)]
 mod tests;
@@ -225,12 +226,14 @@ impl Raft {
     /// Appends a command and returns the result of applying it; the command is then on disk on a majority.
     ///
     /// # Errors
-    /// `No cluster leader` on any server but the leader; 400 for a command that is too large or nested too deep.
+    /// `No cluster leader` on any server but the leader; 400 for a command that is too large or nested too deep; an error
+    /// for a command that is newer than the cluster version.
     pub fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, Error>> {
         Box::pin(async move {
             if !self.metrics(|metrics| metrics.state == ServerState::Leader) {
                 return Err(Error::no_leader());
             }
+            self.check_command_version(&command)?;
             let started = Instant::now();
             let written = self.write(Proposal::command(&command)?).await;
             APPLY.add(1);

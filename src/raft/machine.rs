@@ -10,8 +10,8 @@ use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use tribune_state::{Command, DecodeError, Outcome, Store};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use tribune_state::{Command, DecodeError, Outcome, RestoreError, Store, UnsupportedVersion, version};
 use tribune_types::{Index, KvOp};
 
 /// Entries applied under one publish at most.
@@ -22,12 +22,22 @@ const BATCH: usize = 512;
 pub(crate) struct Progress {
     offset: AtomicU64,
     applied: AtomicU64,
+    cluster_version: AtomicU32,
 }
 
 impl Progress {
     /// Nothing applied yet.
     pub fn new() -> Progress {
-        Progress { offset: AtomicU64::new(FIRST_OFFSET), applied: AtomicU64::new(0) }
+        Progress {
+            offset: AtomicU64::new(FIRST_OFFSET),
+            applied: AtomicU64::new(0),
+            cluster_version: AtomicU32::new(version::BASE),
+        }
+    }
+
+    /// The cluster version of the applied state.
+    pub fn cluster_version(&self) -> u32 {
+        self.cluster_version.load(Ordering::Relaxed)
     }
 
     /// The index of a position in the log.
@@ -89,6 +99,7 @@ impl Machine {
     }
 
     fn report(&self) {
+        self.progress.cluster_version.store(self.store.snapshot().cluster_version(), Ordering::Relaxed);
         self.progress.offset.store(self.offset, Ordering::Relaxed);
         self.progress.applied.store(self.applied.map_or(0, |id| id.index + self.offset), Ordering::Release);
     }
@@ -169,6 +180,7 @@ impl Machine {
                             self.ahead = Some(at.applied).filter(|ahead| ahead.index > entry.index);
                             return Ok(Outcome::Done);
                         }
+                        Err(error) if is_unsupported_version(&error) => return Err(error),
                         Err(error) => {
                             tracing::warn!(
                                 target: "agent.server.raft",
@@ -203,7 +215,7 @@ impl Machine {
             let archive = archive.open().map_err(|error| error.to_string())?;
             let mut state = State::open_own(archive).map_err(|error| error.to_string())?;
             let meta_index = state.meta().index;
-            read_ahead(&mut state, |state| store.restore(state)).map_err(|error| error.to_string())?;
+            read_ahead(&mut state, |state| store.restore_archive(state)).map_err(|error| error.to_string())?;
             Ok::<_, String>(meta_index)
         })
         .await
@@ -235,9 +247,13 @@ impl View {
 /// same, so that all pass over them.
 ///
 /// # Errors
-/// A type that this version does not know: others may, and apply it.
+/// A type that this version does not know: others may, and apply it. A cluster version that this release does not support.
 fn read(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>)> {
     match proposal.read_command() {
+        Ok(command @ Command::ClusterVersion(cluster)) => {
+            UnsupportedVersion::check(cluster).map_err(io::Error::other)?;
+            Ok((command, None))
+        }
         Ok(command) => Ok((command, None)),
         Err(error @ DecodeError::UnknownType(_)) => {
             let text = format!("raft entry {index}: {error}: it was written by a newer version of this program");
@@ -253,6 +269,11 @@ fn read(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>
             Ok((Command::Ignored(0), Some(Outcome::Error(error.to_string().into()))))
         }
     }
+}
+
+/// Returns whether a snapshot was rejected for its cluster version, which no retry can change.
+fn is_unsupported_version(error: &io::Error) -> bool {
+    matches!(error.get_ref().and_then(|inner| inner.downcast_ref()), Some(RestoreError::Version(_)))
 }
 
 /// Commands that wait to be applied together.

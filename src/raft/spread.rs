@@ -4,6 +4,7 @@
 use super::codec::{Request, Response};
 use super::engine::{Proposal, ProposalKind};
 use super::restores::{AGAIN, ArchiveId, Arrived};
+use super::version::archive_version;
 use super::{LEADERSHIP_LOST, Peer, Raft, archive, duties};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -30,11 +31,12 @@ impl Raft {
     pub async fn restore_snapshot(&self, mut archive: impl AsyncRead + Send + Unpin) -> Result<(), Error> {
         let failed = |error: std::io::Error| Error::new(format!("failed to store snapshot: {error}"));
         let arrived = self.0.restores.receive(&mut archive).await.map_err(failed)?;
-        let arrived = verified(arrived).await?;
+        let (arrived, version) = verified(arrived).await?;
         let _one_at_a_time = self.0.restoring.lock().await;
         if !self.metrics(|metrics| metrics.state == ServerState::Leader) {
             return Err(Error::no_leader());
         }
+        self.check_archive_version(version).map_err(|error| error.prefixed(RESTORE_ERROR))?;
         let (term, restores) = (self.term(), self.0.restores.clone());
         let kept = tribune_env::spawn_blocking(move || restores.keep(arrived, term, 0));
         let id = kept.await.map_err(|error| Error::new(error.to_string()))?.map_err(failed)?;
@@ -100,10 +102,13 @@ impl Raft {
     }
 }
 
-/// The archive, if it holds what its sums say.
-async fn verified(arrived: Arrived) -> Result<Arrived, Error> {
+/// The archive and its cluster version, if it holds what its sums say.
+async fn verified(arrived: Arrived) -> Result<(Arrived, Option<u32>), Error> {
     let verifying = tribune_env::spawn_blocking(move || match arrived.received.open().map(archive::verify) {
-        Ok(Ok(_)) => Ok(arrived),
+        Ok(Ok(_)) => {
+            let version = arrived.received.open().ok().and_then(archive_version);
+            Ok((arrived, version))
+        }
         Ok(Err(error @ (archive::ArchiveError::Version(_) | archive::ArchiveError::Size { .. }))) => {
             Err(Error::new(error.to_string()).prefixed(RESTORE_ERROR))
         }

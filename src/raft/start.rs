@@ -24,7 +24,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tribune_state::Store;
+use tribune_state::{RestoreError, Store};
 use uuid::Uuid;
 
 /// Heartbeat at every multiplier: autopilot calls a server healthy whose last contact is less than 200 ms ago.
@@ -113,19 +113,31 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         Some(dir) => (Snapshots::open(dir.join("snapshots"))?, Restores::open(dir.join("restores"))?),
     };
     let (snapshots, restores) = (Arc::new(snapshots), Arc::new(restores));
+    let unsupported = std::cell::Cell::new(None);
     let newest = snapshots.recover(|snapshot| {
         let mut state = snapshot
             .open()
             .map_err(|error| error.to_string())
             .and_then(|file| State::open_own(file).map_err(|error| error.to_string()))?;
         Position::from_meta(state.meta())?;
-        let restored = read_ahead(&mut state, |state| store.restore(state)).map_err(|error| error.to_string());
+        let restored = read_ahead(&mut state, |state| store.restore(state));
+        // This snapshot is not corrupt. It must stay in place for the release that can read it.
+        if let Err(RestoreError::Version(error)) = restored
+            && matches!(snapshot.open().map(archive::verify), Ok(Ok(_)))
+        {
+            unsupported.set(Some(error));
+            return Ok(());
+        }
+        let restored = restored.map_err(|error| error.to_string());
         // a damaged archive unpacks to nonsense, and that it is damaged shows at its end
         restored.map_err(|error| match snapshot.open().map(archive::verify) {
             Ok(Err(damage)) => damage.to_string(),
             _ => error,
         })
     })?;
+    if let Some(error) = unsupported.get() {
+        return Err(RaftError::UnsupportedVersion(error));
+    }
     let at = match &newest {
         Some(snapshot) => Some(Position::from_meta(&snapshot.meta).map_err(RaftError::Engine)?),
         None => None,

@@ -823,3 +823,16 @@ async fn peers_json_gives_a_server_a_new_configuration() {
     assert_eq!(value(&store, "b").as_deref(), Some("2"));
     raft.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_stops_at_a_cluster_version_that_it_does_not_support() {
+    let dir = tempfile::tempdir().unwrap();
+    let (raft, _) = alone(Some(dir.path())).await;
+    // The leader never proposes this. It stands in for the entry of a newer leader.
+    assert!(raft.propose(Command::ClusterVersion(99)).await.is_err());
+    let reason = timeout(LIMIT, raft.failure()).await.unwrap();
+    assert!(reason.contains("the cluster is at version 99, but this server supports"), "{reason}");
+    raft.shutdown().await;
+    let error = Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().unwrap().to_string();
+    assert!(error.contains("the cluster is at version 99, but this server supports"), "{error}");
+}

@@ -23,6 +23,7 @@ use tribune_types::msgpack;
 use tribune_types::operator::{AutopilotConfig, ClusterHealth, RaftConfiguration, UsageReport};
 use tribune_types::overview::{IndexedCheckTimes, IndexedOverview};
 use tribune_types::prepared_query::*;
+use tribune_types::replicas::*;
 use tribune_types::requests::*;
 use tribune_types::txn::{TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse};
 use tribune_types::virtual_ip::{ManualVipsRequest, ManualVipsResponse};
@@ -74,6 +75,8 @@ macro_rules! methods {
 methods! {
     StatusPing = "Status.Ping": Empty => ();
     StatusRaftStats = "Status.RaftStats": Empty => RaftStats;
+    StatusClusterVersion = "Status.ClusterVersion": Empty => ServerVersions;
+    StatusReplicaHash = "Status.ReplicaHash": ReplicaHashRequest => ReplicaHashResponse;
     StatusLeader = "Status.Leader": DcRequest => String;
     StatusPeers = "Status.Peers": DcRequest => Vec<String>;
 
@@ -142,6 +145,7 @@ methods! {
     OperatorRaftRemovePeer = "Operator.RaftRemovePeerByID": RaftRemovePeerRequest => ();
     OperatorRaftRemovePeerByAddress = "Operator.RaftRemovePeerByAddress": RaftRemovePeerRequest => ();
     OperatorRaftTransferLeader = "Operator.RaftTransferLeader": TransferLeaderRequest => ();
+    OperatorRaftVerify = "Operator.RaftVerify": ReplicaCheckRequest => ReplicaReport;
     OperatorAutopilotState = "Operator.AutopilotState": DcRequest => AutopilotState;
     OperatorAutopilotGetConfiguration = "Operator.AutopilotGetConfiguration": DcRequest => AutopilotConfig;
     OperatorAutopilotSetConfiguration = "Operator.AutopilotSetConfiguration": AutopilotSetRequest => bool;

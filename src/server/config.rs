@@ -12,6 +12,7 @@ use tribune_raft::{MemoryDisk, SnapshotRules};
 use tribune_rpc::ConnectionSettings;
 use tribune_tls::Configurator;
 use tribune_types::operator::AutopilotConfig;
+use tribune_types::replicas::VersionRange;
 
 /// What can change while a server runs.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +58,10 @@ pub struct ServerConfig {
     pub raft_multiplier: u32,
     /// When raft takes snapshots.
     pub snapshots: SnapshotRules,
+    /// Time between periodic replica checks; zero disables them.
+    pub replica_check_interval: Duration,
+    /// The cluster versions that this server advertises; at most those that this release supports.
+    pub cluster_versions: VersionRange,
     /// Wait of a blocking query that names none.
     pub default_query_time: Duration,
     /// Longest wait of a blocking query.
@@ -143,6 +148,8 @@ impl ServerConfig {
             non_voter: false,
             raft_multiplier: 5,
             snapshots: SnapshotRules::default(),
+            replica_check_interval: Duration::from_secs(3600),
+            cluster_versions: tribune_state::version::SUPPORTED,
             default_query_time: Duration::from_secs(300),
             max_query_time: Duration::from_secs(600),
             rpc_hold_timeout: Duration::from_secs(7),

@@ -1,6 +1,6 @@
 //! Gauges that every server reports about its state and its load.
 
-use crate::{Server, ca};
+use crate::{Server, ca, replica_check};
 use std::time::Duration;
 use tokio::time::interval;
 use tribune_telemetry::metrics::{Gauge, gauge_labels};
@@ -28,6 +28,7 @@ pub(super) async fn report(server: Server) {
         let usage = state.usage();
         KEYS.set(state.key_count() as f64);
         ca::report(&state);
+        replica_check::report_gauges(&state);
         drop(state);
         APPLIED.set(server.raft().applied_index() as f64);
         LAST.set(server.raft().last_log_index() as f64);

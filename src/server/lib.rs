@@ -9,6 +9,7 @@
 
 mod acl;
 mod ca;
+mod cluster_version;
 pub mod config;
 pub mod endpoint;
 mod endpoints;
@@ -19,6 +20,7 @@ mod mesh;
 mod peering;
 mod port;
 mod reads;
+mod replica_check;
 pub mod resolver;
 mod routing;
 #[cfg(test)]
@@ -98,6 +100,8 @@ struct Inner {
     session_timers: leader::SessionTimers,
     coordinates: coordinate::Pending,
     health: leader::Health,
+    negotiation: cluster_version::Negotiation,
+    replica_check: replica_check::ReplicaCheck,
     /// How copying from the primary datacenter goes.
     acl_replication: acl::Replication,
     validators: acl::Validators,
@@ -158,6 +162,8 @@ impl Server {
                     session_timers: leader::SessionTimers::default(),
                     coordinates: coordinate::Pending::default(),
                     health: leader::Health::default(),
+                    negotiation: cluster_version::Negotiation::default(),
+                    replica_check: replica_check::ReplicaCheck::default(),
                     acl_replication: acl::Replication::default(),
                     validators: acl::Validators::default(),
                     peers: peering::Links::default(),
@@ -178,6 +184,8 @@ impl Server {
             server.spawn(leader::watch_leadership(server.clone()));
             server.spawn(sweep(server.clone()));
             server.spawn(gauges::report(server.clone()));
+            server.spawn(replica_check::hash_checkpoints(server.clone()));
+            server.spawn(cluster_version::stop_if_unsupported(server.clone()));
             if server.config().bootstrap_expect > 0 && !server.config().bootstrap {
                 server.spawn(bootstrap::expect(server.clone()));
             }

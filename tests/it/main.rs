@@ -78,6 +78,7 @@ mod query;
 mod redirect_traffic;
 mod reload;
 mod repeats;
+mod replica_check;
 mod replacement;
 mod revoked;
 mod rolling_replacement;

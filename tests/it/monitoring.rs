@@ -102,6 +102,7 @@ fn every_metric_of_the_dashboard_the_alerts_and_the_page_on_operations_is_export
     let session = client.put_ok("/v1/session/create", r#"{"TTL": "60s"}"#).json();
     client.put_ok(&format!("/v1/session/renew/{}", session["ID"].as_str().expect("an id")), "");
     client.put_ok("/v1/event/fire/deploy", "");
+    crate::replica_check::assert_replicas_equal(&client);
     wait_until("the service in DNS", || client.resolve("web.service.consul.").is_some_and(|found| !found.is_empty()));
     client.resolve("1.0.0.127.in-addr.arpa.");
     client.get("/v1/health/service/web?cached");

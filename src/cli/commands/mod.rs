@@ -137,6 +137,7 @@ pub static ALL: &[&Command] = &[
     &operator::raft::list_peers::COMMAND,
     &operator::raft::remove_peer::COMMAND,
     &operator::raft::transfer_leader::COMMAND,
+    &operator::raft::verify::COMMAND,
     &operator::usage::COMMAND,
     &operator::usage::instances::COMMAND,
     &peering::COMMAND,

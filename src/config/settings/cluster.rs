@@ -126,6 +126,8 @@ settings! {
         raft_snapshot_interval: GoDuration = "30s", Reload, "RaftSnapshotInterval";
         /// Entries that are kept behind a snapshot for servers that lag.
         raft_trailing_logs: u64 = 10000, Reload, "RaftTrailingLogs";
+        /// Time between replica checks, which compare the state of the servers; `0s` disables them. The leader's value applies.
+        raft_verify_interval: GoDuration = "1h", Restart;
     }
 }
 

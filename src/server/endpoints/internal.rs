@@ -79,6 +79,11 @@ impl ReadEndpoint for InternalOverview {
             let (changed, summary) = cx.state.servers(cx.watch);
             index = index.max(changed);
             servers = summary.map(|summary| ServerSummary { modify_index: 0, voter_target: 0, ..(*summary).clone() });
+            let (changed, diverged) = crate::replica_check::faults(cx.state, cx.watch);
+            index = index.max(changed);
+            if let Some(servers) = &mut servers {
+                servers.faults.splice(..0, diverged);
+            }
         } else {
             cx.filtered = true;
         }

@@ -35,6 +35,7 @@ pub(super) async fn look(server: Server) {
         }
         let mut found: Vec<Fault> = own_name(&server).into_iter().collect();
         found.extend(cluster_tag::conflicts(&server));
+        found.extend(crate::cluster_version::faults(&server));
         found.extend(primary(&server).await);
         let others = server.router().other_datacenters();
         found.extend(join_all(others.iter().map(|other| reach(&server, other))).await.into_iter().flatten());

@@ -86,6 +86,10 @@ async fn lead(server: &Server) {
         tracing::error!(target: "agent.server", error = %error.text, "failed to initialize acls");
         return;
     }
+    // A lone server need not wait for other servers, so its clients never see an old cluster version.
+    if server.raft().configuration().1.len() == 1 {
+        crate::cluster_version::raise(server).await;
+    }
     config_entries::bootstrap(server).await;
     let mut duties = JoinSet::new();
     server.inner.session_timers.start(&server.store().snapshot());
@@ -94,6 +98,8 @@ async fn lead(server: &Server) {
     duties.spawn(tombstones::collect(server.clone()));
     duties.spawn(autopilot::run(server.clone()));
     duties.spawn(faults::look(server.clone()));
+    duties.spawn(crate::cluster_version::run(server.clone()));
+    duties.spawn(crate::replica_check::run(server.clone()));
     duties.spawn(reconcile::run(server.clone()));
     duties.spawn(coordinate::write_updates(server.clone()));
     duties.spawn(ca::run(server.clone()));

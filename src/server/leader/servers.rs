@@ -29,6 +29,7 @@ pub(super) async fn ensure(server: &Server, member: &Member) -> Result<()> {
         }
         None => {}
     }
+    let Some(_version_guard) = crate::cluster_version::admit(server, member).await? else { return Ok(()) };
     if !may_join(server, member, &address).await? {
         return Ok(());
     }

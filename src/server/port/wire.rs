@@ -60,6 +60,8 @@ const fn look<M: Endpoint>() -> Row {
 const SERVED: &[Row] = &[
     look::<StatusPing>(),
     look::<StatusRaftStats>(),
+    look::<StatusClusterVersion>(),
+    look::<StatusReplicaHash>(),
     look::<StatusLeader>(),
     look::<StatusPeers>(),
     call::<CatalogRegister>(),
@@ -123,6 +125,7 @@ const SERVED: &[Row] = &[
     call::<OperatorRaftRemovePeer>(),
     call::<OperatorRaftRemovePeerByAddress>(),
     call::<OperatorRaftTransferLeader>(),
+    call::<OperatorRaftVerify>(),
     look::<OperatorAutopilotState>(),
     look::<OperatorAutopilotGetConfiguration>(),
     call::<OperatorAutopilotSetConfiguration>(),

@@ -440,3 +440,51 @@ async fn a_server_that_is_silent_for_some_seconds_stays() {
     assert_eq!(cluster.voters().map(|voters| voters.len()), Some(3), "it may come back");
     cluster.end().await;
 }
+
+/// Makes a server advertise what the previous release supports.
+fn base_version_only(config: &mut ServerConfig) {
+    config.cluster_versions.max = tribune_state::version::BASE;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cluster_version_waits_for_old_and_unreachable_servers() {
+    use tribune_state::version::{BASE, SUPPORTED};
+    use tribune_types::replicas::ReplicaStatus::{self, NotCompared, Unreachable, Unsupported};
+    let mut cluster = Cluster::with(1, true, base_version_only).await;
+    cluster.expect = 0;
+    cluster.start(&[2]).await;
+    cluster.await_voters(&[1, 2]).await;
+    cluster.stop(1).await;
+    cluster.change = |_| {};
+    cluster.start(&[1, 3]).await;
+    cluster.await_voters(&[1, 2, 3]).await;
+    let assert_held_back = async |cluster: &Cluster, status: ReplicaStatus| {
+        let leader = &cluster.await_leader().await.server;
+        let report = leader.call::<OperatorRaftVerify>(Default::default()).await.expect("a report");
+        let statuses: Vec<_> = report.servers.iter().map(|server| server.status).collect();
+        assert_eq!((report.cluster_version, statuses), (BASE, vec![NotCompared, status, NotCompared]));
+        let error = refusal(leader.raft().propose(Command::ReplicaCheck("nonce".into())).await);
+        assert!(error.contains("requires cluster version 2, but the cluster is at version 1"), "{error}");
+    };
+    assert_held_back(&cluster, Unsupported).await;
+    cluster.stop(2).await;
+    assert_held_back(&cluster, Unreachable).await;
+    cluster.start(&[2]).await;
+    let is_raised = |node: &Node| node.server.raft().cluster_version() == SUPPORTED.max;
+    within(async || cluster.nodes.iter().all(is_raised).then_some(())).await;
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_is_too_old_is_not_added_and_stops() {
+    let mut cluster = Cluster::of(1).await;
+    (cluster.expect, cluster.change) = (0, base_version_only);
+    cluster.start(&[2]).await;
+    let (leader, old) = (&cluster.nodes[0].server, &cluster.nodes[1].server);
+    let reason = tokio::time::timeout(SOON, old.raft().failure()).await.expect("it stops");
+    assert!(reason.starts_with("the cluster is at version 2, but this server supports cluster version 1"), "{reason}");
+    let fault = within(async || cluster_version::faults(leader).pop()).await;
+    assert!(fault.text.starts_with("server s2 cannot join"), "{}", fault.text);
+    assert_eq!(leader.raft().configuration().1.len(), 1);
+    cluster.end().await;
+}

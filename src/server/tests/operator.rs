@@ -115,3 +115,30 @@ async fn an_overview_tells_how_the_servers_are_and_since_when_something_is_broke
     assert_eq!((disk.name.as_str(), disk.places[0].node.as_str()), ("disk", "n2"));
     assert!(disk.since <= Timestamp::now() && disk.since >= servers.leader_since);
 }
+
+#[tokio::test]
+async fn periodic_replica_checks_do_not_grow_the_log_of_an_idle_cluster() {
+    const INTERVAL: Duration = Duration::from_millis(10);
+    let (server, _) = server_with(|config| config.replica_check_interval = INTERVAL).await;
+    put(&server, "k", "v").await;
+    let written = server.store().snapshot().kv_get(&mut tribune_state::WatchSet::none(), "k").0;
+    // A check follows the write, and then the log stays as it is for many intervals.
+    let idle = async {
+        loop {
+            let before = server.raft().applied_index();
+            tokio::time::sleep(INTERVAL * 50).await;
+            if before > written && server.raft().applied_index() == before {
+                return;
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), idle).await.expect("the log stops growing");
+}
+
+#[tokio::test]
+async fn a_hash_is_only_returned_for_the_nonce_in_the_log() {
+    let server = server().await;
+    assert!(server.call::<OperatorRaftVerify>(Default::default()).await.expect("a report").is_ok());
+    let response = server.call::<StatusReplicaHash>(Default::default()).await.expect("a response");
+    assert_eq!((response.started, response.hash), (false, None));
+}

@@ -36,6 +36,7 @@ const NEWER: &[&str] = &[
     // its refusals have an index there, as no others have
     "/v1/internal/ui/gateway-services-nodes/",
     // ours alone
+    "/v1/operator/raft/verify",
     "/v1/internal/ui/keys/",
     "/v1/internal/ui/exported-services",
     "/v1/internal/ui/overview",

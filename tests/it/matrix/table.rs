@@ -453,6 +453,7 @@ pub const GROUPS: &[Group] = &[
             )
             .answers(500)
             .note("to an unknown server"),
+            needs("POST", "/v1/operator/raft/verify", "", OPERATOR_WRITE),
             needs("GET", "/v1/operator/autopilot/configuration", "", OPERATOR_READ),
             needs("PUT", "/v1/operator/autopilot/configuration", "", OPERATOR_WRITE)
                 .body(r#"{"CleanupDeadServers": true}"#),

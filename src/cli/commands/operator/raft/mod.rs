@@ -3,6 +3,7 @@
 pub mod list_peers;
 pub mod remove_peer;
 pub mod transfer_leader;
+pub mod verify;
 
 use crate::Command;
 
