@@ -95,4 +95,5 @@ mod ui_files;
 mod ui_keys;
 mod ui_mesh;
 mod ui_metrics;
+mod upgrade;
 mod watches;
