@@ -15,8 +15,9 @@ struct Locking {
 
 impl Locking {
     fn start(agent: &TestAgent, args: &[&str]) -> Locking {
-        let mut child = Command::new(BINARY)
-            .arg("lock")
+        // the tests themselves may run under nohup
+        let mut child = Command::new("env")
+            .args(["--default-signal=HUP", BINARY, "lock"])
             .args(args)
             .env("CONSUL_HTTP_ADDR", agent.http_address())
             .stdin(Stdio::null())
