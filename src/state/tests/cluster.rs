@@ -100,3 +100,10 @@ fn an_empty_import_has_the_same_index_after_a_restart() {
     };
     assert_eq!(index(&restored(&dump(&scene.store))), index(&scene.store));
 }
+
+#[test]
+fn the_hash_of_a_recorded_state_changes_only_with_the_hash_format() {
+    let hash = restored(&acl_archive()).snapshot().hash();
+    let advice = "servers of two releases would report a mismatch: increment HASH_FORMAT and update this test";
+    assert_eq!((hash.format, &hash.total[..16]), (1, "7209a2fa81007579"), "{advice}");
+}
