@@ -86,7 +86,7 @@ async fn watch_leadership(raft: Raft) {
         tokio::select! {
             changed = elections.changed() => if changed.is_err() {
                 if !*stop.borrow() {
-                    raft.0.failure.send_replace(Some("the consensus ended".into()));
+                    raft.0.failure.send_replace(raft.broken().or_else(|| Some("the consensus ended".into())));
                 }
                 raft.0.leadership.send_replace(false);
                 return;
