@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(complete("tribune kv e"), ["export"]);
         assert!(complete("tribune ").contains(&"members".to_string()));
         assert_eq!(complete("tribune operator raft tr"), ["transfer-leader"]);
-        assert_eq!(complete("tribune operator raft ").len(), 3);
+        assert_eq!(complete("tribune operator raft ").len(), 5);
         assert_eq!(complete("tribune nosuch "), Vec::<String>::new());
         assert!(!complete("tribune ").contains(&"generate".to_string()), "what is hidden is not offered");
     }
