@@ -65,6 +65,7 @@ pub use admission::Affiliation;
 pub use error::RaftError;
 pub use memory_disk::MemoryDisk;
 pub use net::{LentArchive, Transport};
+pub use recovery::PeersFile;
 
 /// When snapshots are taken and what stays of the log; it may change while the server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,6 +190,8 @@ struct Inner {
     /// One change of the configuration at a time.
     changing: tokio::sync::Mutex<()>,
     heard: Mutex<Option<Instant>>,
+    /// Age of the state that was loaded from disk, and when that was. `None` if there was no usable state.
+    stored_age: Option<(Duration, Instant)>,
     stop: watch::Sender<bool>,
 }
 
@@ -371,6 +374,12 @@ impl Raft {
             Some(since) => tribune_types::GoDuration(since.as_nanos() as i64).to_string(),
             None => "never".to_owned(),
         }
+    }
+
+    /// Upper bound on how far the local state is behind: the time since the last contact with a leader or, before the first
+    /// contact, since the last commit before the restart. `None` if there is no state to serve stale reads from.
+    pub fn staleness(&self) -> Option<Duration> {
+        self.last_contact().or_else(|| self.0.stored_age.map(|(age, loaded)| age + loaded.elapsed()))
     }
 
     /// The figures of `/v1/agent/self` under `Stats.raft` (`spec/http-api.md` 3.2.1).

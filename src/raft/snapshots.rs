@@ -4,6 +4,7 @@ use super::archive::{self, Configuration, LogPosition, Meta, Server, State};
 use super::engine::{LogId, Membership, ServerNode, SnapshotMeta, StoredMembership, log_id, term_of};
 use super::error::RaftError;
 use super::log::disk::create_dir;
+use super::log::sync;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -368,7 +369,7 @@ impl Receiving {
     /// Brings to the disk what has come.
     pub fn sync(&self) -> io::Result<()> {
         match self {
-            Receiving::File(incoming) => incoming.file.sync_data(),
+            Receiving::File(incoming) => sync::data(&incoming.file),
             Receiving::Memory(_) => Ok(()),
         }
     }
@@ -419,11 +420,11 @@ impl Incoming {
 
     /// Makes it durable and gives it its name.
     fn keep_as(mut self, name: &str) -> io::Result<ArchiveBytes> {
-        self.file.sync_all()?;
+        sync::all(&self.file)?;
         let path = self.path.with_file_name(name);
         fs::rename(&self.path, &path)?;
         self.named = true;
-        File::open(path.parent().expect("it is in a directory"))?.sync_all()?;
+        sync::path(path.parent().expect("it is in a directory"))?;
         Ok(ArchiveBytes::File(path))
     }
 }

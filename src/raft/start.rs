@@ -2,7 +2,7 @@
 
 use super::archive::{self, State, read_ahead};
 use super::engine::Runtime;
-use super::engine::{Entry, LogId, Payload, ProposalKind, StoredMembership};
+use super::engine::{Entry, LogId, Payload, ProposalKind, StoredMembership, term_of};
 use super::identity::{Identity, LocalIdentity};
 use super::log::CACHE_BYTES;
 use super::log::LogStore;
@@ -22,8 +22,9 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tribune_state::{RestoreError, Store};
 use uuid::Uuid;
 
@@ -42,6 +43,8 @@ const MESSAGE_ENTRIES: u64 = 1024;
 const SCANNED: u64 = 1024;
 /// Longest time to send a snapshot.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(600);
+/// Age reported for a stored state whose age is unknown: above any practical `max_stale`, but below the DNS default.
+const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl RaftConfig {
     fn factor(&self) -> u32 {
@@ -91,6 +94,8 @@ pub(crate) struct Opened {
     pub machine: Machine,
     pub restores: Arc<Restores>,
     pub progress: Arc<Progress>,
+    /// When the commit index last advanced, if that is known.
+    committed_at: Option<SystemTime>,
 }
 
 /// Opens the files. Blocks.
@@ -147,6 +152,7 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
         let reason = "there are snapshots, but the log is empty, so this server has lost its vote and its cluster ID";
         return Err(RaftError::corrupt(&dir.join("log"), reason));
     }
+    let committed_at = found.committed_at;
     let log = LogStore::new(backend, found).map_err(|error| RaftError::Engine(error.to_string()))?;
     let next = at.as_ref().map_or(0, |at| at.applied.index + 1);
     if let (Some(dir), true) = (&dir, log.first_index() > next) {
@@ -157,7 +163,7 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
     }
     let progress = Arc::new(Progress::new());
     let machine = Machine::new(store.clone(), snapshots.clone(), restores.clone(), progress.clone(), at);
-    Ok(Opened { log, snapshots, machine, restores, progress })
+    Ok(Opened { log, snapshots, machine, restores, progress, committed_at })
 }
 
 /// What the start must know of entries that are still to be applied.
@@ -202,19 +208,26 @@ impl Opened {
     /// Sets how far the log is applied before the consensus runs. What the only voter has on disk is committed, whether it came to
     /// note that or not. An archive can only be fetched from the others later: from its restore on, entries are applied when the
     /// leader says again that they are committed.
-    async fn settle_committed(&mut self, id: Uuid) -> io::Result<()> {
+    ///
+    /// Returns the age of the resulting state, or `None` if this server has not yet received a state that it may serve.
+    async fn settle_committed(&mut self, id: Uuid) -> io::Result<Option<Duration>> {
         let (applied, membership) = self.machine.applied_state().await?;
         let ahead = self.look_ahead(applied.map_or(0, |applied| applied.index + 1)).await?;
         let mut committed = self.log.read_committed().await?;
         // A server that is still replaying the history may have been the only voter long ago.
         let current = !self.log.identity().is_behind_fence(self.log.last());
-        if current && only_voter(ahead.membership.as_ref().unwrap_or(&membership), id) {
-            committed = self.log.last();
+        let membership = ahead.membership.as_ref().unwrap_or(&membership);
+        let mut age = self.committed_at.map(|at| tribune_env::now().duration_since(at).unwrap_or_default());
+        if current && only_voter(membership, id) {
+            (committed, age) = (self.log.last(), Some(Duration::ZERO));
         }
         if ahead.missing.is_some_and(|missing| committed.is_some_and(|committed| committed.index >= missing)) {
-            committed = ahead.before.max(applied);
+            (committed, age) = (ahead.before.max(applied), None);
         }
-        self.log.save_committed(committed).await
+        self.log.save_committed(committed).await?;
+        // Term 0 is the initial configuration. A server that is not listed was removed, or has not caught up yet.
+        let has_state = current && committed.max(applied).is_some_and(|last| term_of(&last) > 0);
+        Ok((has_state && membership.get_node(&id).is_some()).then(|| age.unwrap_or(UNKNOWN_AGE)))
     }
 }
 
@@ -232,10 +245,10 @@ pub(crate) async fn start(
     };
     let mut opened = opening.await.map_err(|error| RaftError::Engine(error.to_string()))??;
     if let Some(dir) = &config.data_dir {
-        recovery::recover(&dir.join("raft"), &mut opened).await?;
+        recovery::recover(&dir.join("raft"), &mut opened, id, &config.address).await?;
     }
-    opened.settle_committed(id).await.map_err(|error| RaftError::Engine(error.to_string()))?;
-    let Opened { log, snapshots, machine, restores, progress } = opened;
+    let stored_age = opened.settle_committed(id).await.map_err(|error| RaftError::Engine(error.to_string()))?;
+    let Opened { log, snapshots, machine, restores, progress, .. } = opened;
     let prepared = machine.prepared();
     let local = Arc::new(LocalIdentity::new(id, log.identity(), log.last()));
     engine_config.enable_elect = !local.is_behind_fence();
@@ -269,6 +282,7 @@ pub(crate) async fn start(
         given_up: 0.into(),
         changing: tokio::sync::Mutex::new(()),
         heard: Mutex::new(None),
+        stored_age: stored_age.map(|age| (age, Instant::now())),
         failure: watch::Sender::new(None),
         transport,
         restores,

@@ -1,5 +1,6 @@
 //! What the log needs of a store underneath, and the one in memory.
 
+use super::committed::CommitFinder;
 use super::sizes::Sizes;
 use crate::codec;
 use crate::engine::{Entry, LogId, Vote};
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// A change of the stored log. Changes are made in order.
 #[derive(Debug)]
@@ -33,8 +34,10 @@ pub(crate) struct Recovered {
     pub vote: Option<Vote>,
     /// The default if none is stored.
     pub identity: Identity,
-    /// Latest known commit position.
+    /// The last stored entry that is known to be committed.
     pub committed: Option<LogId>,
+    /// When the commit index last advanced, if that is known.
+    pub committed_at: Option<SystemTime>,
     /// Last purged entry.
     pub purged: Option<LogId>,
     /// Last entry, or the last purged one.
@@ -89,6 +92,9 @@ pub(crate) trait LogBackend: Send + 'static {
 pub(crate) trait LogSource: Send + Sync + 'static {
     /// Entries `from..to` in order; they are known to be stored.
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<Entry>>;
+
+    /// Stores the commit index so that it survives the process, without waiting for the disk.
+    fn store_committed(&self, _committed: &LogId) {}
 }
 
 /// A log that lives as long as any of its clones.
@@ -117,13 +123,18 @@ impl MemoryLog {
     pub fn recover(&self) -> Recovered {
         let stored = self.stored.lock();
         let mut sizes = Sizes::default();
+        let mut commits = CommitFinder::default();
+        commits.add_commit(stored.committed);
+        stored.purged.into_iter().for_each(|purged| commits.add_entry(purged));
         for (index, entry) in &stored.entries {
+            commits.add_entry(entry.log_id);
             sizes.push(*index, codec::disk_size(entry));
         }
         Recovered {
             vote: stored.vote,
             identity: stored.identity,
-            committed: stored.committed,
+            committed: commits.last_committed(),
+            committed_at: None,
             purged: stored.purged,
             last: stored.entries.values().next_back().map(|entry| entry.log_id).or(stored.purged),
             tail: stored.entries.values().cloned().collect(),

@@ -11,11 +11,13 @@
 #![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
 
 use super::backend::{Change, LogBackend, LogSource, Recovered};
+use super::committed::{CommitFile, CommitFinder};
 use super::journal::Journal;
 use super::mark::Mark;
 use super::rebuild;
 use super::record::{self, Damage, Record};
 use super::reserve::Reserve;
+use super::sync;
 use super::writer::is_full;
 use crate::RaftError;
 use crate::codec::{self, Reader};
@@ -45,7 +47,12 @@ const CACHE: u64 = 8 << 20;
 /// Bytes of new entries that are flushed at once if there are more: they would be written twice, and there is little to gain.
 const LARGE: usize = 128 << 10;
 /// Records that one round of purging removes, so that commits do not wait long behind it.
-const PURGE_ROUND: usize = 256;
+const PURGE_ROUND: usize = 64;
+/// Bytes of records after which the database is synced, even in the middle of a change.
+///
+/// sled takes what it has written for durable. Its recovery checks only the last two segments for holes, and it reuses the
+/// segments of pages that it has moved. So less than one segment may be unsynced, and sled writes each byte about four times.
+const MAX_UNSYNCED_BYTES: usize = SEGMENT / 5;
 /// With so many bytes free, the file system is asked again after this time and not before each write.
 const PLENTY: u64 = 4 << 30;
 const PLENTY_FOR: Duration = Duration::from_millis(100);
@@ -60,6 +67,7 @@ pub(super) struct Shared {
     pub(super) db: RwLock<Option<sled::Db>>,
     /// Entries behind those of the database, as the journal has them.
     young: RwLock<Young>,
+    committed: CommitFile,
 }
 
 #[derive(Clone, Default)]
@@ -106,7 +114,7 @@ pub(super) fn open_db(dir: &Path) -> Result<sled::Db, RaftError> {
             Err(RaftError::InUse(_)) if start.elapsed() < LOCK_PATIENCE => {
                 thread::sleep(Duration::from_millis(5));
             }
-            Err(RaftError::Corrupt { .. }) if remove_unfinished(dir) => {}
+            Err(RaftError::Corrupt { .. }) if remove_unfinished(dir) || remove_torn_settings(dir) => {}
             outcome => return outcome,
         }
     }
@@ -117,6 +125,32 @@ fn remove_unfinished(dir: &Path) -> bool {
     let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let unfinished = files.filter(|path| path.extension().is_some_and(|end| end == "generating"));
     unfinished.map(fs::remove_file).filter(Result::is_ok).count() > 0
+}
+
+/// Removes sled's settings file if its checksum is wrong, and returns true if it did. sled never syncs that file, and writes
+/// it again from our constants when it is missing.
+fn remove_torn_settings(dir: &Path) -> bool {
+    let path = dir.join("conf");
+    let Ok(bytes) = fs::read(&path) else { return false };
+    let intact = bytes.split_last_chunk().is_some_and(|(content, crc)| crc32fast::hash(content).to_le_bytes() == *crc);
+    !intact && fs::remove_file(path).is_ok()
+}
+
+/// Creates an empty database unless `dir` has one. sled cannot open a file whose first write was torn, so the file gets its
+/// name only when it is durable.
+fn create_db(dir: &Path) -> io::Result<()> {
+    // Without the lock, a second process could replace the database of the first.
+    let lock = File::open(dir)?;
+    lock.lock()?;
+    let staging = dir.join("staging");
+    rebuild::remove(&staging)?;
+    if !dir.join("db").try_exists()? {
+        drop(open_db(&staging)?);
+        sync::path(&staging.join("db"))?;
+        fs::rename(staging.join("db"), dir.join("db"))?;
+        rebuild::remove(&staging)?;
+    }
+    lock.unlock()
 }
 
 /// How late the threads of sled may wake by the clock, nanoseconds. All seven would do so each second only to sleep again; work wakes them at once.
@@ -162,12 +196,14 @@ fn keep_to_owner(dir: &Path) -> io::Result<()> {
 /// Creates `dir` and its parents, for the owner alone, and makes their names durable.
 pub(crate) fn create_dir(dir: &Path) -> Result<(), RaftError> {
     if dir.is_dir() {
-        return Ok(());
+        // A process that was killed may have left the directory, or a rename in it, unsynced.
+        sync::path(dir).map_err(|error| RaftError::access(dir, error))?;
+        return rebuild::sync_parent(dir).map_err(|error| RaftError::access(dir, error));
     }
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
     made.map_err(|error| RaftError::access(dir, error))?;
     for parent in dir.ancestors().skip(1).take(3).filter(|parent| !parent.as_os_str().is_empty()) {
-        File::open(parent).and_then(|parent| parent.sync_all()).map_err(|error| RaftError::access(parent, error))?;
+        sync::path(parent).map_err(|error| RaftError::access(parent, error))?;
     }
     Ok(())
 }
@@ -178,6 +214,7 @@ impl DiskLog {
     pub fn open(dir: &Path, cache: usize) -> Result<(DiskLog, Recovered), RaftError> {
         rebuild::settle(dir).map_err(|error| RaftError::access(dir, error))?;
         create_dir(dir)?;
+        create_db(dir).map_err(|error| RaftError::access(dir, error))?;
         let reserve = Reserve::of(dir);
         let newest = newest(dir);
         let db = match open_db(dir) {
@@ -190,7 +227,7 @@ impl DiskLog {
         reserve.take();
         let path = dir.join("db");
         let file = File::options().write(true).open(&path).map_err(|error| RaftError::access(&path, error))?;
-        file.sync_all().map_err(|error| RaftError::access(&path, error))?;
+        sync::all(&file).map_err(|error| RaftError::access(&path, error))?;
         let mut mark = Mark::open(&dir.join("end"))?;
         if mark.was_blank && db.contains_key(VOTE).map_err(|error| RaftError::corrupt(&path, error.to_string()))? {
             let reason = "it is missing or empty, and without it nobody knows whether the last writes are there";
@@ -200,11 +237,13 @@ impl DiskLog {
             io::ErrorKind::InvalidData => RaftError::corrupt(&dir.join("journal"), error.to_string()),
             _ => RaftError::access(&dir.join("journal"), error),
         })?;
-        File::open(dir).and_then(|dir| dir.sync_all()).map_err(|error| RaftError::access(dir, error))?;
-        let recovered = recover(&db, [&path, &newest], cache, &mark)?;
+        let committed = CommitFile::open(dir);
+        sync::path(dir).map_err(|error| RaftError::access(dir, error))?;
+        let recovered = recover(&db, [&path, &newest], cache, &mark, &committed)?;
         mark.lower(recovered.last).map_err(|error| RaftError::access(&dir.join("end"), error))?;
         let purge_below = recovered.purged.map_or(0, |purged| purged.index + 1);
-        let shared = Arc::new(Shared { dir: dir.to_owned(), db: RwLock::new(Some(db)), young: RwLock::default() });
+        let db = RwLock::new(Some(db));
+        let shared = Arc::new(Shared { dir: dir.to_owned(), db, young: RwLock::default(), committed });
         let mut log = DiskLog {
             shared,
             file,
@@ -232,9 +271,13 @@ impl DiskLog {
         rebuild::settle(&self.shared.dir)?;
         let opened = open_db(&self.shared.dir)?;
         self.journal = open_journal(&self.shared.dir, &opened)?;
+        // A rebuild that failed halfway may have left its renames, or the new journal, unsynced.
+        create_dir(&self.shared.dir)?;
         self.shared.young.write().entries.clear();
         *db = Some(opened);
         self.file = File::options().write(true).open(self.shared.dir.join("db"))?;
+        // After a rebuild that failed halfway, the old descriptor belongs to a removed file.
+        self.mark = Mark::open(&self.shared.dir.join("end"))?;
         self.failed = false;
         Ok(())
     }
@@ -253,8 +296,9 @@ impl DiskLog {
     fn start_mover(&self) -> io::Result<JoinHandle<io::Result<usize>>> {
         let (db, file, young) = (self.shared.db()?, self.file.try_clone()?, self.shared.young.read().clone());
         thread::Builder::new().name("raft-settle".into()).spawn(move || {
-            insert(&db, &young.entries, young.committed)?;
-            flush(&db, &file).map(|()| young.entries.len())
+            let mut writes = DbWrites::new(&db, &file);
+            writes.append(&young.entries, young.committed)?;
+            writes.sync().map(|()| young.entries.len())
         })
     }
 
@@ -270,11 +314,12 @@ impl DiskLog {
             return Ok(());
         }
         let (moved, db) = (self.moved()?, self.shared.db()?);
+        let mut writes = DbWrites::new(&db, &self.file);
         {
             let young = self.shared.young.read();
-            insert(&db, &young.entries[moved..], young.committed)?;
+            writes.append(&young.entries[moved..], young.committed)?;
         }
-        flush(&db, &self.file)?;
+        writes.sync()?;
         self.shared.young.write().entries.clear();
         self.journal.as_mut().map_or(Ok(()), Journal::clear)
     }
@@ -319,11 +364,16 @@ impl DiskLog {
         self.settle()?;
         let db = self.shared.db()?;
         let (mut last, mut vote) = (self.mark.last, self.mark.vote);
-        if let Some(vote) = vote.filter(|_| self.mark.alone) {
-            db.insert(VOTE, codec::encode_vote(&vote)).map_err(sled_error)?;
+        let mut writes = DbWrites::new(&db, &self.file);
+        if let Some(alone) = vote.filter(|_| self.mark.alone) {
+            // The vote in the mark overrides the database, so it must be moved there before a newer one is written.
+            db.insert(VOTE, codec::encode_vote(&alone)).map_err(sled_error)?;
+            writes.sync()?;
+            self.mark.write(last, vote)?;
         }
         let mut run: Vec<Entry> = Vec::new();
-        let insert_run = |run: &mut Vec<Entry>| insert(&db, run, committed).map(|()| run.clear());
+        let insert_run =
+            |writes: &mut DbWrites<'_>, run: &mut Vec<Entry>| writes.append(run, committed).map(|()| run.clear());
         for change in changes {
             match change {
                 Change::Append(entries) => {
@@ -331,24 +381,24 @@ impl DiskLog {
                     last = entries.last().map(|entry| entry.log_id).or(last);
                 }
                 Change::Vote(new) => {
-                    insert_run(&mut run)?;
+                    insert_run(&mut writes, &mut run)?;
                     db.insert(VOTE, codec::encode_vote(new)).map_err(sled_error)?;
                     vote = Some(*new);
                 }
                 Change::Identity(identity) => {
-                    insert_run(&mut run)?;
+                    insert_run(&mut writes, &mut run)?;
                     db.insert(IDENTITY, codec::encode_identity(identity)).map_err(sled_error)?;
                 }
                 Change::TruncateAfter(new) => {
-                    insert_run(&mut run)?;
+                    insert_run(&mut writes, &mut run)?;
                     last = *new;
                     if self.mark.last > last {
                         self.mark.lower(last)?;
                     }
-                    truncate(&db, &self.shared.dir, last.map(|last| last.index), committed)?;
+                    truncate(&mut writes, &self.shared.dir, last.map(|last| last.index), committed)?;
                 }
                 Change::Purge(upto) => {
-                    insert_run(&mut run)?;
+                    insert_run(&mut writes, &mut run)?;
                     let mut value = vec![1];
                     codec::put_log_id(&mut value, upto);
                     db.insert(PURGED, value).map_err(sled_error)?;
@@ -357,8 +407,8 @@ impl DiskLog {
                 }
             }
         }
-        insert_run(&mut run)?;
-        flush(&db, &self.file)?;
+        insert_run(&mut writes, &mut run)?;
+        writes.sync()?;
         self.mark.write(last, vote)
     }
 }
@@ -370,6 +420,9 @@ impl Drop for DiskLog {
             && let Err(error) = self.settle()
         {
             self.keeps_journal(&error);
+        }
+        if let Err(error) = self.shared.committed.sync() {
+            tracing::warn!(target: "agent.server.raft", %error, "failed to sync the commit index");
         }
         let _ = self.moved();
         drop(self.shared.db.write().take());
@@ -411,9 +464,11 @@ impl LogBackend for DiskLog {
         let next_is_adjacent =
             next.and_then(|(key, _)| record::parse_key(&key)).is_some_and(|(first, _)| first == self.purge_below);
         let whole = if keys.len() > PURGE_ROUND || next_is_adjacent { keys.len() } else { last_record(&keys) };
-        for key in keys.iter().take(whole.min(PURGE_ROUND)) {
-            db.remove(key).map_err(sled_error)?;
-        }
+        let mut writes = DbWrites::new(&db, &self.file);
+        let removed = keys.iter().take(whole.min(PURGE_ROUND)).try_for_each(|key| writes.remove(key));
+        let synced = removed.and_then(|()| if writes.unsynced > 0 { writes.sync() } else { Ok(()) });
+        self.failed = synced.is_err();
+        synced?;
         let more = keys.len() > PURGE_ROUND;
         if !more {
             self.purge_below = 0;
@@ -464,31 +519,62 @@ fn newest(dir: &Path) -> PathBuf {
     if is_clear { dir.join("db") } else { journal }
 }
 
-/// Makes the database durable; `file` is its own.
-fn flush(db: &sled::Db, file: &File) -> io::Result<()> {
-    db.flush().map_err(sled_error)?;
-    file.sync_data()
+/// Writes records to the database, and syncs it after every [`MAX_UNSYNCED_BYTES`].
+struct DbWrites<'a> {
+    db: &'a sled::Db,
+    /// A descriptor of sled's file.
+    file: &'a File,
+    unsynced: usize,
 }
 
-/// Adds entries to the database.
-fn insert(db: &sled::Db, entries: &[Entry], committed: Option<LogId>) -> io::Result<()> {
-    for (key, value) in record::pack(entries, committed) {
-        db.insert(key, value).map_err(sled_error)?;
+impl<'a> DbWrites<'a> {
+    fn new(db: &'a sled::Db, file: &'a File) -> DbWrites<'a> {
+        DbWrites { db, file, unsynced: 0 }
     }
-    Ok(())
+
+    fn append(&mut self, entries: &[Entry], committed: Option<LogId>) -> io::Result<()> {
+        record::pack(entries, committed).into_iter().try_for_each(|(key, value)| self.insert(key, value))
+    }
+
+    fn insert(&mut self, key: record::Key, value: Vec<u8>) -> io::Result<()> {
+        self.count(value.len())?;
+        self.db.insert(key, value).map(drop).map_err(sled_error)
+    }
+
+    fn remove(&mut self, key: &[u8]) -> io::Result<()> {
+        // Every few removals, sled rewrites the rest of the leaf.
+        self.count(MAX_UNSYNCED_BYTES / PURGE_ROUND)?;
+        self.db.remove(key).map(drop).map_err(sled_error)
+    }
+
+    fn count(&mut self, bytes: usize) -> io::Result<()> {
+        if self.unsynced + bytes > MAX_UNSYNCED_BYTES {
+            self.sync()?;
+        }
+        self.unsynced += bytes;
+        Ok(())
+    }
+
+    /// Makes the database durable.
+    #[track_caller]
+    fn sync(&mut self) -> io::Result<()> {
+        self.db.flush().map_err(sled_error)?;
+        self.unsynced = 0;
+        sync::data(self.file)
+    }
 }
 
 /// The journal in `dir`, whose records go to the database. Without room for one the log does without.
 pub(super) fn open_journal(dir: &Path, db: &sled::Db) -> io::Result<Option<Journal>> {
     match Journal::open(&dir.join("journal")) {
         Ok((journal, records)) => {
+            let file = File::options().write(true).open(dir.join("db"))?;
+            let mut writes = DbWrites::new(db, &file);
             // the database has them already, cut in another way, if the process ended before the journal was cleared
             if let Some((first, _)) = records.first() {
-                remove_from(db, *first)?;
+                remove_from(&mut writes, *first)?;
             }
-            for (key, value) in records {
-                db.insert(key, value).map_err(sled_error)?;
-            }
+            records.into_iter().try_for_each(|(key, value)| writes.insert(key, value))?;
             Ok(Some(journal))
         }
         Err(error) if is_full(&error) => {
@@ -607,7 +693,13 @@ fn walk(
 }
 
 /// Verifies everything and finds where the log begins and ends. `newest` is the file where its end should be.
-fn recover(db: &sled::Db, [path, newest]: [&Path; 2], cache: usize, mark: &Mark) -> Result<Recovered, RaftError> {
+fn recover(
+    db: &sled::Db,
+    [path, newest]: [&Path; 2],
+    cache: usize,
+    mark: &Mark,
+    commit_file: &CommitFile,
+) -> Result<Recovered, RaftError> {
     let access = |error: sled::Error| RaftError::corrupt(path, error.to_string());
     let malformed = |error: codec::Malformed| RaftError::corrupt(path, error.to_string());
     let mut found = Recovered::default();
@@ -623,6 +715,8 @@ fn recover(db: &sled::Db, [path, newest]: [&Path; 2], cache: usize, mark: &Mark)
         found.purged = Some(from.log_id().map_err(malformed)?);
     }
     found.last = found.purged;
+    let mut commits = CommitFinder::default();
+    found.purged.into_iter().for_each(|purged| commits.add_entry(purged));
     let mut cached = 0;
     let mut tail = std::collections::VecDeque::new();
     let mut broken: Option<(u64, Damage)> = None;
@@ -633,12 +727,14 @@ fn recover(db: &sled::Db, [path, newest]: [&Path; 2], cache: usize, mark: &Mark)
         }
         let whole = match whole {
             Ok(whole) => whole,
+            // Purging can stop between the parts of a large entry. If needed entries are affected, they are found missing.
+            Err(_) if found.purged.is_some_and(|purged| first <= purged.index) => return Ok(true),
             Err(damage) => {
                 broken = Some((first, damage));
                 return Ok(true);
             }
         };
-        found.committed = found.committed.max(whole.commit);
+        commits.add_commit(whole.commit);
         for entry in whole.entries {
             let index = entry.log_id.index;
             if found.purged.is_some_and(|purged| index <= purged.index) {
@@ -651,6 +747,7 @@ fn recover(db: &sled::Db, [path, newest]: [&Path; 2], cache: usize, mark: &Mark)
                 );
             }
             found.last = Some(entry.log_id);
+            commits.add_entry(entry.log_id);
             found.sizes.push(index, codec::disk_size(&entry));
             cached += codec::entry_size(&entry);
             tail.push_back(entry);
@@ -665,7 +762,10 @@ fn recover(db: &sled::Db, [path, newest]: [&Path; 2], cache: usize, mark: &Mark)
     if mark.alone {
         found.vote = mark.vote;
     }
-    drop_torn_end(db, [path, newest], &found, mark.last.max(found.committed), broken)?;
+    drop_torn_end(db, [path, newest], &found, mark.last, broken)?;
+    let (latest, committed_at) = commit_file.read().unzip();
+    commits.add_commit(latest);
+    (found.committed, found.committed_at) = (commits.last_committed(), committed_at);
     if mark.vote.is_some_and(|vote| found.vote.is_none_or(|found| found.leader_id.term < vote.leader_id.term)) {
         return Err(RaftError::corrupt(path, "it holds an older vote than this server gave"));
     }
@@ -707,28 +807,28 @@ fn drop_torn_end(
 }
 
 /// Removes all records from `first` on, beginning at the end, so that no crash leaves a hole.
-fn remove_from(db: &sled::Db, first: record::Key) -> io::Result<()> {
-    let doomed: Vec<_> = db.range(first..records().end).keys().collect::<Result<_, _>>().map_err(sled_error)?;
-    for key in doomed.iter().rev() {
-        db.remove(key).map_err(sled_error)?;
-    }
-    Ok(())
+fn remove_from(writes: &mut DbWrites<'_>, first: record::Key) -> io::Result<()> {
+    let doomed: Vec<_> = writes.db.range(first..records().end).keys().collect::<Result<_, _>>().map_err(sled_error)?;
+    doomed.iter().rev().try_for_each(|key| writes.remove(key))
 }
 
 /// Removes every entry behind `last`.
-fn truncate(db: &sled::Db, dir: &Path, last: Option<u64>, committed: Option<LogId>) -> io::Result<()> {
-    remove_from(db, record::key(last.map_or(0, |last| last + 1), 0))?;
+fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed: Option<LogId>) -> io::Result<()> {
+    let db = writes.db;
+    remove_from(writes, record::key(last.map_or(0, |last| last + 1), 0))?;
     let Some(last) = last else { return Ok(()) };
     let Some(first) = record_of(db, last)? else { return Ok(()) };
+    // A record in several parts has one entry, so there is nothing to cut. If it is purged, its first parts may be gone.
+    if !db.contains_key(record::key(first, 0)).map_err(sled_error)? {
+        return Ok(());
+    }
     walk(db, record::key(first, 0)..record::key(last, u32::MAX), |first, whole| {
         let whole = whole.map_err(|damage| damaged(dir, first, damage))?;
         if whole.entries.last().is_none_or(|entry| entry.log_id.index <= last) {
             return Ok(true);
         }
         let keep: Vec<_> = whole.entries.into_iter().filter(|entry| entry.log_id.index <= last).collect();
-        for (key, value) in record::pack(&keep, committed.or(whole.commit)) {
-            db.insert(key, value).map_err(sled_error)?;
-        }
+        writes.append(&keep, committed.or(whole.commit))?;
         debug_assert!(whole.parts == 1 && whole.first == first, "only single entries are cut into parts");
         Ok(true)
     })
@@ -742,6 +842,10 @@ pub(super) fn record_of(db: &sled::Db, index: u64) -> io::Result<Option<u64>> {
 }
 
 impl LogSource for Shared {
+    fn store_committed(&self, committed: &LogId) {
+        self.committed.write(committed);
+    }
+
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         if from >= to {

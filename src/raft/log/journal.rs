@@ -12,6 +12,7 @@
 #![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
 
 use super::record::{Key, Record};
+use super::sync;
 use nix::libc::O_DIRECT;
 use std::fs::File;
 use std::io::{self, Read};
@@ -58,8 +59,9 @@ impl Journal {
         if file.metadata()?.len() < SIZE as u64 {
             // written and not only reserved: the first write to a reserved place would have to be noted by the file system
             io::copy(&mut io::repeat(0).take(SIZE as u64), &mut &file)?;
-            file.sync_all()?;
         }
+        // A process that was killed may have left its last write unsynced, and what is read now counts as durable.
+        sync::all(&file)?;
         // a log that was closed has nothing here, and its server shall not begin with the memory for that
         let mut content = vec![0; if Journal::is_clear(path)? { 0 } else { SIZE }];
         file.read_exact_at(&mut content, 0)?;
@@ -77,7 +79,14 @@ impl Journal {
             let ahead = number(slot).wrapping_sub(next);
             (1..SIZE as u64).contains(&ahead) && read(slot).is_some()
         };
-        if first != 0 && (end..SIZE - HEAD).any(|at| is_later(&content[at..])) {
+        // Only a block that contains the first byte of such a number can contain the start of its slot.
+        let leading = [next, next.wrapping_add(SIZE as u64)].map(|number| number.to_be_bytes()[0]);
+        let has_later = |start: usize| {
+            let range = start..(start + BLOCK).min(SIZE - HEAD);
+            leading.iter().any(|byte| content[range.clone()].contains(byte))
+                && range.into_iter().any(|at| is_later(&content[at..]))
+        };
+        if first != 0 && (end..SIZE - HEAD).step_by(BLOCK).any(has_later) {
             let reason = format!("it cannot be read at byte {end}, but what was written after that can");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
@@ -114,9 +123,10 @@ impl Journal {
         Ok(true)
     }
 
+    #[track_caller]
     fn write(&self, blocks: &[u8], at: usize) -> io::Result<()> {
         self.file.write_all_at(blocks, at as u64)?;
-        self.file.sync_data()
+        sync::data(&self.file)
     }
 
     /// Whether no more room is left than may be needed while its records are brought elsewhere.
@@ -134,7 +144,11 @@ impl Journal {
     /// # Errors
     /// Those of the system; then they are still there.
     pub fn clear(&mut self) -> io::Result<()> {
-        self.write(blocks(BLOCK, |_| {}).bytes(), 0)?;
+        // Only the first number changes. A disk writes sectors atomically but not blocks, and a block of zeros that was torn
+        // would leave the start of the journal valid and corrupt the rest.
+        let mut first = first_block(&self.file)?;
+        first.memory[first.start..][..8].fill(0);
+        self.write(first.bytes(), 0)?;
         (self.next, self.end) = (some_number(), 0);
         self.begun.clear();
         Ok(())
@@ -167,11 +181,15 @@ fn blocks(length: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Blocks {
 /// The file for writing past the page cache; an error where the file system cannot do that.
 fn uncached(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).write(true).custom_flags(O_DIRECT).open(path)?;
-    let mut first = blocks(BLOCK, |_| {});
-    let start = first.start;
     // some only say so when it is tried
-    file.read_exact_at(&mut first.memory[start..], 0)?;
+    first_block(&file)?;
     Ok(file)
+}
+
+fn first_block(file: &File) -> io::Result<Blocks> {
+    let mut first = blocks(BLOCK, |_| {});
+    file.read_exact_at(&mut first.memory[first.start..], 0)?;
+    Ok(first)
 }
 
 /// A number near which there is no slot in the file: there are so many that none comes twice.

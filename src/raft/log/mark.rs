@@ -10,6 +10,7 @@
 //! Layout, 64 bytes: version 1, flag and log id (17), flag (0 none, 1 in the database too, 2 here alone) and vote (27), zeros,
 //! CRC-32 of the first 60.
 
+use super::sync;
 use crate::RaftError;
 use crate::codec::{self, Reader};
 use crate::engine::{LogId, Vote};
@@ -56,17 +57,20 @@ impl Mark {
         Ok(Mark { file, last, vote, alone, was_blank })
     }
 
-    /// Writes it, without waiting for the disk. The vote is in the database.
+    /// Writes the mark, usually without waiting for the disk. The vote is in the database.
     pub fn write(&mut self, last: Option<LogId>, vote: Option<Vote>) -> io::Result<()> {
+        let was_alone = self.alone;
         (self.last, self.vote, self.alone) = (last, vote, false);
-        self.put()
+        self.put()?;
+        // A vote that is stored here alone overrides the database, so it must not come back after a power loss.
+        if was_alone { sync::data(&self.file) } else { Ok(()) }
     }
 
     /// Makes a vote durable that is nowhere else.
     pub fn keep_vote(&mut self, vote: &Vote) -> io::Result<()> {
         (self.vote, self.alone) = (Some(*vote), true);
         self.put()?;
-        self.file.sync_data()
+        sync::data(&self.file)
     }
 
     fn put(&self) -> io::Result<()> {
@@ -74,10 +78,11 @@ impl Mark {
     }
 
     /// Lowers it before entries are removed from the end.
+    #[track_caller]
     pub fn lower(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.last = last;
         self.put()?;
-        self.file.sync_data()
+        sync::data(&self.file)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The raft log: entries, vote and commit position behind a small trait, written by one thread, read from memory.
 
 pub(crate) mod backend;
+mod committed;
 pub(crate) mod disk;
 mod journal;
 mod mark;
@@ -8,8 +9,11 @@ mod rebuild;
 mod record;
 mod reserve;
 mod sizes;
+pub(crate) mod sync;
 pub(crate) mod writer;
 
+#[cfg(test)]
+mod power_loss;
 #[cfg(test)]
 mod tests;
 
@@ -235,6 +239,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        // openraft applies the entries after this returns, so a restart never serves an older state than was visible.
+        if let Some(id) = committed.filter(|_| committed > self.0.writer.committed()) {
+            self.0.source.store_committed(&id);
+        }
         self.0.writer.set_committed(committed);
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::disk::{
     DiskLog, IDENTITY, PURGED, VOTE, create_dir, free_space, open_db, open_journal, record_of, records, sled_error,
 };
 use super::mark::Mark;
-use super::record;
+use super::{committed, record, sync};
 use crate::codec::Reader;
 use bytes::Bytes;
 use std::fs::{self, File};
@@ -22,23 +22,30 @@ fn names(dir: &Path) -> (PathBuf, PathBuf) {
     (dir.with_extension("new"), dir.with_extension("old"))
 }
 
-fn remove(dir: &Path) -> io::Result<()> {
+/// Removes a directory tree if it exists.
+pub(super) fn remove(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-fn sync_parent(dir: &Path) -> io::Result<()> {
-    dir.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+/// Makes the name of `dir` durable.
+#[track_caller]
+pub(super) fn sync_parent(dir: &Path) -> io::Result<()> {
+    let Some(parent) = dir.parent() else { return Ok(()) };
+    sync::path(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
 /// Ends or takes back a rebuild that a crash has cut short.
 pub(super) fn settle(dir: &Path) -> io::Result<()> {
     let (new, old) = names(dir);
-    if !dir.exists() && old.exists() {
-        // the old one only gave its name away when the new one was complete
-        fs::rename(if new.exists() { &new } else { &old }, dir)?;
+    if old.exists() {
+        if !dir.exists() {
+            // the old one only gave its name away when the new one was complete
+            fs::rename(if new.exists() { &new } else { &old }, dir)?;
+        }
+        // Until the renames are durable, a power loss brings the old directory back.
         sync_parent(dir)?;
     }
     remove(&new).and(remove(&old))
@@ -55,6 +62,19 @@ impl DiskLog {
         if free_space(&dir).is_some_and(|free| free < needed) {
             self.reserve.release();
         }
+        self.rewrite()?;
+        tracing::info!(
+            target: "agent.server.raft",
+            path = %dir.display(),
+            bytes = left,
+            "the raft log was written anew to free space",
+        );
+        Ok(())
+    }
+
+    /// Replaces the database with a copy that has no purged entries. The journal must be empty.
+    pub(super) fn rewrite(&mut self) -> io::Result<()> {
+        let dir = self.shared.dir.clone();
         let (new, old) = names(&dir);
         let copied = self.copy_to(&new);
         if let Err(error) = copied {
@@ -71,6 +91,8 @@ impl DiskLog {
         sync_parent(&dir)?;
         let opened = open_db(&dir)?;
         self.journal = open_journal(&dir, &opened)?;
+        // The journal is a new file, and its name must be durable before a write to it is acknowledged.
+        sync::path(&dir)?;
         *db = Some(opened);
         self.file = File::options().write(true).open(dir.join("db"))?;
         self.mark = Mark::open(&dir.join("end"))?;
@@ -78,12 +100,6 @@ impl DiskLog {
         drop(db);
         remove(&old)?;
         self.reserve.take();
-        tracing::info!(
-            target: "agent.server.raft",
-            path = %dir.display(),
-            bytes = left,
-            "the raft log was written anew to free space",
-        );
         Ok(())
     }
 
@@ -109,13 +125,15 @@ impl DiskLog {
         }
         to.flush().map_err(sled_error)?;
         drop(to);
-        File::open(new.join("db"))?.sync_all()?;
+        sync::path(&new.join("db"))?;
         let mut mark = Mark::open(&new.join("end"))?;
         mark.write(self.mark.last, self.mark.vote)?;
         if let Some(vote) = self.mark.vote.filter(|_| self.mark.alone) {
             mark.keep_vote(&vote)?;
         }
         mark.lower(self.mark.last)?;
-        File::open(new)?.sync_all()
+        // The open descriptor stays valid. Without hard links, the commit index comes from the records until a restart.
+        let _ = fs::hard_link(self.shared.dir.join(committed::FILE_NAME), new.join(committed::FILE_NAME));
+        sync::path(new)
     }
 }

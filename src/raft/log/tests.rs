@@ -359,13 +359,14 @@ fn damage_stops_the_start_and_names_file_and_remedy() {
 }
 
 #[test]
-fn a_log_that_lost_committed_entries_is_refused() {
+fn commit_index_may_be_ahead_of_the_stored_log() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Append(entries(1, 0..5, 16))], None).unwrap();
     log.commit(&[Change::Append(entries(1, 5..6, 16))], Some(log_id(1, 9))).unwrap();
     drop(log);
-    assert!(refusal(dir.path()).contains("the last raft entry is 5, but 9 had been acknowledged"));
+    // A quorum of other servers committed entries 6 to 9 before this one wrote them.
+    assert_eq!(open(dir.path()).1.committed, Some(log_id(1, 5)));
 }
 
 #[test]
