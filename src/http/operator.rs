@@ -10,6 +10,7 @@ use super::upload::BODY_LIMIT;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use tribune_acl::{Access, Resource};
 use tribune_rpc::method::{
     CatalogListDatacenters, CatalogListNodes, OperatorAutopilotGetConfiguration, OperatorAutopilotSetConfiguration,
     OperatorRaftGetConfiguration, OperatorRaftRemovePeer, OperatorRaftTransferLeader, OperatorRaftVerify,
@@ -23,6 +24,7 @@ use tribune_types::{Error, QueryOptions, Result, StringMap};
 routes! {
     "/v1/operator/raft/configuration" "GET" raft_configuration, READ;
     "/v1/operator/raft/peer" "DELETE" raft_peer;
+    "/v1/operator/raft/recovery" "GET,PUT" raft_recovery;
     "/v1/operator/raft/transfer-leader" "POST" transfer_leader, PARTITION;
     "/v1/operator/raft/verify" "POST" verify_replicas;
     "/v1/operator/autopilot/configuration" "GET,PUT" autopilot_configuration, READ;
@@ -57,6 +59,17 @@ async fn raft_peer(call: &mut Call<'_>) -> Result<Answer> {
     };
     call.agent.call::<OperatorRaftRemovePeer>(request).await?;
     Ok(Answer::done())
+}
+
+/// GET returns the plan of an outage recovery; PUT also writes `peers.json`. Never forwarded to another server.
+async fn raft_recovery(call: &mut Call<'_>) -> Result<Answer> {
+    let Some(server) = call.agent.server().filter(|_| call.datacenter().is_empty()) else {
+        call.require(Resource::Operator, Access::Write, "").await?;
+        return Err(Error::bad_request("recovery must be requested directly from a surviving server"));
+    };
+    let (token, survivors) = (call.token(), call.params.all("server").collect::<Vec<_>>());
+    let plan = server.recover_outage(&token, &survivors, call.method() == "PUT").await?;
+    call.json(&plan)
 }
 
 async fn transfer_leader(call: &mut Call<'_>) -> Result<Answer> {

@@ -16,7 +16,7 @@ use tribune_types::{Index, QueryMeta, Result};
 /// Who answers a method (`spec/semantics.md` 11.2). A request for another datacenter goes there in any case but the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnsweredBy {
-    /// The leader; for a stale read any server that has heard of one.
+    /// The leader; for a stale read any server that has a state.
     Leader,
     /// The leader, whatever the request says about staleness.
     LeaderAlways,

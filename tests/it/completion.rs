@@ -138,7 +138,7 @@ fn bash_completes_commands_flags_and_names_and_quotes_them() {
     let peers = format!("{}:8300", agent.address);
     let cases = [
         ("tribune ke", "keygen|keyring"),
-        ("tribune operator raft ", "list-peers|remove-peer|transfer-leader|verify"),
+        ("tribune operator raft ", "list-peers|recover|remove-peer|transfer-leader|verify"),
         ("tribune kv get -det", "-detailed"),
         ("tribune kv get --det", "--detailed"),
         ("tribune kv get ", "app/|colon:key/|it\\'s\\ \\$HOME|plain"),

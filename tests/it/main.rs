@@ -71,6 +71,7 @@ mod neighbours;
 mod notify;
 mod odd_writes;
 mod operations;
+mod outage;
 mod partitions;
 mod peered_traffic;
 mod peering;

@@ -276,7 +276,7 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
         assert!(info.contains("last_log_index = "), "{info}");
     }
     let desk = Desk::new();
-    let blocks = commands(PAGE, "A majority is lost for good");
+    let blocks = commands(PAGE, "Write peers.json by hand");
     let [block] = &blocks[..] else { panic!("one block: {blocks:?}") };
     let (before, start) = block.split_once("systemctl start").expect("the last line starts it");
     let (stop, rest) = before.split_once("cat > ").expect("the list is written");

@@ -135,6 +135,7 @@ pub static ALL: &[&Command] = &[
     &operator::autopilot::state::COMMAND,
     &operator::raft::COMMAND,
     &operator::raft::list_peers::COMMAND,
+    &operator::raft::recover::COMMAND,
     &operator::raft::remove_peer::COMMAND,
     &operator::raft::transfer_leader::COMMAND,
     &operator::raft::verify::COMMAND,

@@ -12,7 +12,7 @@ static CONSISTENT_READ: Sample = Sample::new("rpc.consistentRead");
 /// What a read asks of the server that answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consistency {
-    /// It has heard of a leader.
+    /// It has a state, from a leader or from its disk.
     Stale,
     /// It leads and holds the lease.
     Lease,
@@ -34,7 +34,7 @@ impl Server {
     /// A read may pass without waiting for anything.
     pub(super) fn admits_at_once(&self, mode: Consistency) -> bool {
         match mode {
-            Consistency::Stale => self.raft().last_contact().is_some(),
+            Consistency::Stale => self.raft().staleness().is_some(),
             Consistency::Lease => self.is_ready() && self.raft().has_lease(),
             Consistency::Quorum => false,
         }
@@ -43,7 +43,7 @@ impl Server {
     /// Lets a read pass as soon as this server may answer it in the mode that it asks for.
     ///
     /// # Errors
-    /// `No cluster leader` when this server does not lead, or before it has heard of a leader; `Not ready to serve consistent
+    /// `No cluster leader` when this server does not lead, or has no state for a stale read; `Not ready to serve consistent
     /// reads` after the hold time.
     pub(crate) async fn admit(&self, mode: Consistency) -> Result<()> {
         QUERY.add(1);
@@ -94,7 +94,7 @@ impl Server {
     pub(crate) fn meta(&self, index: Index, filtered: bool, token: &str) -> QueryMeta {
         let raft = self.raft();
         let leads = raft.is_leader();
-        let contact = if leads { None } else { raft.last_contact() };
+        let contact = if leads { None } else { raft.staleness() };
         QueryMeta {
             index,
             last_contact: contact.map_or(GoDuration::ZERO, GoDuration::from),

@@ -19,6 +19,7 @@ const NEWER: &[&str] = &[
     "/v1/catalog/node/",
     "/v1/internal/ui/node/",
     "/v1/operator/keyring",
+    "/v1/operator/raft/recovery",
     "/v1/operator/raft/transfer-leader",
     "/v1/operator/autopilot/state",
     "/v1/operator/usage",

@@ -445,6 +445,8 @@ pub const GROUPS: &[Group] = &[
             needs("DELETE", "/v1/operator/raft/peer", "?id=5b1d5b8c-0000-4000-8000-000000000000", OPERATOR_WRITE)
                 .answers(500)
                 .note("an unknown server"),
+            needs("GET", "/v1/operator/raft/recovery", "", OPERATOR_WRITE).answers(409).note("while there is a leader"),
+            needs("PUT", "/v1/operator/raft/recovery", "", OPERATOR_WRITE).answers(400).note("without survivors"),
             needs(
                 "POST",
                 "/v1/operator/raft/transfer-leader",

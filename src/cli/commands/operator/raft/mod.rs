@@ -1,6 +1,7 @@
 //! `operator raft`: the servers that agree on every write (`spec/cli.md` 21.2).
 
 pub mod list_peers;
+pub mod recover;
 pub mod remove_peer;
 pub mod transfer_leader;
 pub mod verify;
