@@ -14,7 +14,7 @@ use tribune_acl::{Access, Resource};
 use tribune_rpc::method::{
     CatalogListDatacenters, CatalogListNodes, OperatorAutopilotGetConfiguration, OperatorAutopilotSetConfiguration,
     OperatorRaftGetConfiguration, OperatorRaftRemovePeer, OperatorRaftTransferLeader, OperatorRaftVerify,
-    OperatorServerHealth, OperatorUsage,
+    OperatorResumeReplication, OperatorServerHealth, OperatorUsage,
 };
 use tribune_types::operator::{ServerHealth, UsageReport};
 use tribune_types::replicas::ReplicaCheckRequest;
@@ -30,6 +30,7 @@ routes! {
     "/v1/operator/autopilot/configuration" "GET,PUT" autopilot_configuration, READ;
     "/v1/operator/autopilot/health" "GET" autopilot_health, READ;
     "/v1/operator/autopilot/state" "GET" autopilot_state, READ;
+    "/v1/operator/replication/resume" "POST" resume_replication;
     "/v1/operator/usage" "GET" usage, READ | EFFECTIVE;
 }
 
@@ -83,6 +84,13 @@ async fn verify_replicas(call: &mut Call<'_>) -> Result<Answer> {
     let request = ReplicaCheckRequest { datacenter: call.datacenter(), token: call.token() };
     let report = call.agent.call::<OperatorRaftVerify>(request).await?;
     call.json(&report)
+}
+
+async fn resume_replication(call: &mut Call<'_>) -> Result<Answer> {
+    let query = QueryOptions { token: call.token(), ..QueryOptions::default() };
+    let request = DcRequest { datacenter: call.datacenter(), query, ..DcRequest::default() };
+    let resumed = call.agent.call::<OperatorResumeReplication>(request).await?;
+    call.json(&json!({ "Resumed": resumed }))
 }
 
 async fn autopilot_configuration(call: &mut Call<'_>) -> Result<Answer> {

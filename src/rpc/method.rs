@@ -150,6 +150,7 @@ methods! {
     OperatorAutopilotGetConfiguration = "Operator.AutopilotGetConfiguration": DcRequest => AutopilotConfig;
     OperatorAutopilotSetConfiguration = "Operator.AutopilotSetConfiguration": AutopilotSetRequest => bool;
     OperatorServerHealth = "Operator.ServerHealth": DcRequest => ClusterHealth;
+    OperatorResumeReplication = "Operator.ResumeReplication": DcRequest => bool;
     OperatorUsage = "Operator.Usage": DcRequest => UsageReport;
 
     AclBootstrapTokens = "ACL.BootstrapTokens": AclBootstrapRequest => AclToken;

@@ -139,6 +139,7 @@ pub static ALL: &[&Command] = &[
     &operator::raft::remove_peer::COMMAND,
     &operator::raft::transfer_leader::COMMAND,
     &operator::raft::verify::COMMAND,
+    &operator::resume_replication::COMMAND,
     &operator::usage::COMMAND,
     &operator::usage::instances::COMMAND,
     &peering::COMMAND,

@@ -34,8 +34,9 @@ pub(super) async fn look(server: Server) {
             ((gateways, dead_ends), watch) = read();
         }
         let mut found: Vec<Fault> = own_name(&server).into_iter().collect();
-        found.extend(cluster_tag::conflicts(&server));
         found.extend(crate::cluster_version::faults(&server));
+        found.extend(cluster_tag::conflicts(&server));
+        found.extend(server.replication_pauses().faults());
         found.extend(primary(&server).await);
         let others = server.router().other_datacenters();
         found.extend(join_all(others.iter().map(|other| reach(&server, other))).await.into_iter().flatten());

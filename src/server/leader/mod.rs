@@ -13,6 +13,7 @@ mod federation;
 mod health;
 mod pace;
 mod reconcile;
+pub(crate) mod rollback;
 mod servers;
 mod sessions;
 mod tombstones;
@@ -91,6 +92,7 @@ async fn lead(server: &Server) {
         crate::cluster_version::raise(server).await;
     }
     config_entries::bootstrap(server).await;
+    server.replication_pauses().clear();
     let mut duties = JoinSet::new();
     server.inner.session_timers.start(&server.store().snapshot());
     duties.spawn(settle(server.clone()));

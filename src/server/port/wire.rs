@@ -130,6 +130,7 @@ const SERVED: &[Row] = &[
     look::<OperatorAutopilotGetConfiguration>(),
     call::<OperatorAutopilotSetConfiguration>(),
     look::<OperatorServerHealth>(),
+    call::<OperatorResumeReplication>(),
     look::<OperatorUsage>(),
     call::<AclBootstrapTokens>(),
     read::<AclTokenRead>(),

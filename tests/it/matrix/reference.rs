@@ -22,6 +22,7 @@ const NEWER: &[&str] = &[
     "/v1/operator/raft/recovery",
     "/v1/operator/raft/transfer-leader",
     "/v1/operator/autopilot/state",
+    "/v1/operator/replication/resume",
     "/v1/operator/usage",
     "/v1/acl/",
     "/v1/snapshot",

@@ -461,6 +461,7 @@ pub const GROUPS: &[Group] = &[
                 .body(r#"{"CleanupDeadServers": true}"#),
             needs("GET", "/v1/operator/autopilot/health", "", OPERATOR_READ),
             needs("GET", "/v1/operator/autopilot/state", "", OPERATOR_READ),
+            needs("POST", "/v1/operator/replication/resume", "", OPERATOR_WRITE),
             needs("GET", "/v1/operator/usage", "", OPERATOR_READ),
             needs("GET", "/v1/internal/federation-states", "", OPERATOR_READ),
             needs("GET", "/v1/internal/federation-state/", "dc1", OPERATOR_READ),
