@@ -95,6 +95,8 @@ fn restarted_server_serves_stale_reads_without_a_quorum() {
         server.stop();
     }
     server.restart_member();
+    let error = cli_error(&client, &["operator", "raft", "recover"]);
+    assert!(error.contains("directly from a surviving server"), "{error}");
     for query in ["", "?max_stale=1ms"] {
         let response = server.get(&format!("/v1/kv/app/key{query}"));
         assert_eq!((response.status, response.text().as_str()), (500, "No cluster leader"), "{query}");

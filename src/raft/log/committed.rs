@@ -65,6 +65,7 @@ impl CommitFile {
     }
 
     /// Makes the stored commit index durable.
+    #[track_caller]
     pub fn sync(&self) -> io::Result<()> {
         let Some(file) = &self.0 else { return Ok(()) };
         sync::data(file)

@@ -153,8 +153,7 @@ impl Recorder {
         }
         for (name, child) in &names {
             if name.starts_with("snap.") && *child >= known {
-                self.nodes[*child].sync();
-                self.nodes[names["db"]].sync();
+                [child].into_iter().chain(names.get("db")).for_each(|id| self.nodes[*id].sync());
             }
         }
         if let Node::Dir { current, .. } = &mut self.nodes[id] {

@@ -7,9 +7,12 @@ use crate::{Peer, Raft, RaftConfig, SnapshotRules, duties};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::sync::Arc;
+use std::time::Duration;
 use tribune_state::{Command, Store, WatchSet};
 use tribune_types::{DirEntry, KvOp, KvRequest};
 use uuid::Uuid;
+
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn config(disk: &Disk) -> RaftConfig {
     RaftConfig {
@@ -63,7 +66,9 @@ impl Server {
         {
             let disk = image.crash(crash, &mut self.rng);
             let store = Arc::new(Store::new());
-            let failure = match Raft::start(config(&disk), store.clone()).await {
+            // With a corrupt archive, the start would wait for another server to send it.
+            let started = tokio::time::timeout(START_TIMEOUT, Raft::start(config(&disk), store.clone())).await;
+            let failure = match started.unwrap_or_else(|_| panic!("the start hangs after a crash in {operation}")) {
                 Ok(raft) => {
                     let state = store.snapshot();
                     raft.shutdown().await;
