@@ -12,7 +12,7 @@ use super::yamux::{Limits, Session, Stream};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -28,9 +28,6 @@ const REPLY_LIMIT: usize = 1 << 30;
 
 /// How long a session stays open after it cannot be found any more.
 const LINGER: Duration = Duration::from_secs(1);
-
-/// Numbers of requests, for the whole process.
-static SEQ: AtomicU64 = AtomicU64::new(1);
 
 /// Settings of the pool.
 #[derive(Clone)]
@@ -63,7 +60,7 @@ impl Default for ConnectionSettings {
 }
 
 /// A server port to call.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Destination {
     /// Where it is.
     pub address: SocketAddr,
@@ -85,8 +82,10 @@ pub struct Connections(Arc<Inner>);
 
 struct Inner {
     settings: ConnectionSettings,
-    sessions: Mutex<HashMap<Destination, Slot>>,
+    sessions: Mutex<BTreeMap<Destination, Slot>>,
     closed: AtomicBool,
+    /// Sequence number of the next request.
+    next_seq: AtomicU64,
 }
 
 /// What there is for an address.
@@ -171,7 +170,12 @@ impl Pooled {
 impl Connections {
     /// An empty pool; sessions are made by calls.
     pub fn new(settings: ConnectionSettings) -> Connections {
-        Connections(Arc::new(Inner { settings, sessions: Mutex::default(), closed: AtomicBool::new(false) }))
+        Connections(Arc::new(Inner {
+            settings,
+            next_seq: AtomicU64::new(1),
+            sessions: Mutex::default(),
+            closed: AtomicBool::new(false),
+        }))
     }
 
     /// Calls a method and waits for its reply. Dropping the future abandons the call and closes its stream.
@@ -184,7 +188,7 @@ impl Connections {
         args: &M::Args,
         timeout: Duration,
     ) -> Result<M::Reply, CallError> {
-        let seq = SEQ.fetch_add(1, Relaxed);
+        let seq = self.0.next_seq.fetch_add(1, Relaxed);
         let request = codec::request::<M>(seq, args)?;
         let body = self.exchange(to.into(), seq, &request, timeout).await?;
         codec::reply(&body)
@@ -205,7 +209,7 @@ impl Connections {
         if body.len() > limit {
             return Err(CallError::Refused(format!("longer than {limit} bytes")));
         }
-        let seq = SEQ.fetch_add(1, Relaxed);
+        let seq = self.0.next_seq.fetch_add(1, Relaxed);
         let mut request = Vec::with_capacity(64 + body.len());
         codec::begin_request(&mut request, seq, method).map_err(|error| CallError::Undecodable(error.to_string()))?;
         request.extend_from_slice(body);
@@ -292,7 +296,7 @@ impl Connections {
 
 impl Inner {
     fn clear(&self) {
-        for (_, slot) in self.sessions.lock().drain() {
+        for slot in std::mem::take(&mut *self.sessions.lock()).into_values() {
             if let Slot::Ready(pooled) = slot {
                 pooled.session.close();
             }

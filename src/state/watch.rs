@@ -153,10 +153,13 @@ impl Registry {
         swap();
         self.epoch.fetch_add(1, SeqCst);
         let mut cells = self.tables.clone();
-        for space in &self.named {
-            cells.extend(space.lock().values().filter_map(Weak::upgrade));
-        }
-        cells.extend(self.prefixes.lock().values().flat_map(|cells| cells.values()).filter_map(Weak::upgrade));
+        // Sorted, so that watchers wake in an order that a simulation can replay.
+        let mut collect = |unsorted: &Cells| {
+            let sorted: BTreeMap<_, _> = unsorted.iter().collect();
+            cells.extend(sorted.into_values().filter_map(Weak::upgrade));
+        };
+        self.named.iter().for_each(|space| collect(&space.lock()));
+        self.prefixes.lock().values().for_each(collect);
         self.finish(&cells);
     }
 

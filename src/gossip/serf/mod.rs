@@ -131,7 +131,7 @@ pub struct Serf {
 
     events: EventBuffer,
     queries: QueryBuffer,
-    asked: HashMap<QueryKey, Asked>,
+    asked: BTreeMap<QueryKey, Asked>,
     ignore_old_events: usize,
     /// When a claim to a taken name was last logged.
     conflicts: HashMap<(String, SocketAddr), Time>,
@@ -177,7 +177,7 @@ impl Serf {
             clusters: Clusters::default(),
             events: EventBuffer::starting_at(start(clocks.event)),
             queries: QueryBuffer::starting_at(start(clocks.query)),
-            asked: HashMap::new(),
+            asked: BTreeMap::new(),
             ignore_old_events: 0,
             conflicts: HashMap::new(),
             intent_queue: Broadcasts::new(),

@@ -7,7 +7,7 @@ use crate::connections::{ConnectionSettings, dial};
 use crate::security::AnyStream;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -61,7 +61,7 @@ pub struct Link {
 /// What the link and those who use it share.
 pub struct Shared {
     /// Who waits for an answer; `None` when the link has ended.
-    waiting: Mutex<HashMap<u64, Waiting>>,
+    waiting: Mutex<BTreeMap<u64, Waiting>>,
     /// Why the link has ended.
     reason: Mutex<Option<String>>,
     alive: AtomicBool,

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use dialer::{Link, Silence};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
@@ -45,7 +45,7 @@ struct Inner {
     lookup: Lookup,
     settings: ConnectionSettings,
     own: Identity,
-    peers: Mutex<HashMap<String, Entry>>,
+    peers: Mutex<BTreeMap<String, Entry>>,
 }
 
 /// What is known of the way to a server.

@@ -4,7 +4,7 @@ use super::frame::{ACK, FIN, FrameKind, HEADER, Header, RST, SYN};
 use super::{Ended, Limits, WINDOW};
 use crate::budget::Share;
 use bytes::{Buf, BytesMut};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 use tribune_telemetry::limits as exceeded;
 
@@ -56,7 +56,7 @@ impl Slot {
 /// The state of one side.
 pub struct State {
     limits: Limits,
-    streams: HashMap<u32, Slot>,
+    streams: BTreeMap<u32, Slot>,
     /// What they take of the streams that all sessions of the port may have.
     pub places: Option<Share>,
     /// Id of the next stream that we open.
@@ -98,7 +98,7 @@ impl State {
     pub fn new(client: bool, limits: Limits) -> State {
         State {
             limits,
-            streams: HashMap::new(),
+            streams: BTreeMap::new(),
             places: None,
             next_id: if client { 1 } else { 2 },
             unanswered: 0,

@@ -3,7 +3,7 @@
 use super::servers;
 use crate::Server;
 use crate::membership::members::Member;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_secs(5);
 const GOSSIP_GRACE: Duration = Duration::from_secs(30);
 
 /// Members that were looked at, by name.
-type Seen = HashMap<String, Arc<Member>>;
+type Seen = BTreeMap<String, Arc<Member>>;
 
 /// Reconciles at once, whenever members change, and all of them periodically; runs while this server leads.
 pub(super) async fn run(server: Server) {

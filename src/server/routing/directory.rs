@@ -2,13 +2,13 @@
 
 use crate::membership::members::{Member, Members};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The servers of the datacenter by node id.
-pub(crate) type ServersById = HashMap<String, Arc<Member>>;
+pub(crate) type ServersById = BTreeMap<String, Arc<Member>>;
 
 /// Looks servers up; the list is made anew after gossip has changed.
 pub(crate) struct Directory {
@@ -16,7 +16,7 @@ pub(crate) struct Directory {
     changes: watch::Receiver<u64>,
     made: Mutex<Option<(u64, Arc<ServersById>)>>,
     /// Where servers said that they are when they opened a link.
-    met: Mutex<HashMap<String, SocketAddr>>,
+    met: Mutex<BTreeMap<String, SocketAddr>>,
 }
 
 impl Directory {
