@@ -17,6 +17,7 @@ pub(crate) async fn run(raft: Raft) {
         };
         // nobody stands for election within the lease of a leader
         let lease_left = (*raft.0.heard.lock()).and_then(|heard| lease.checked_sub(heard.elapsed()));
+        let lease_left = lease_left.filter(|left| !left.is_zero());
         let (ticks, pause) = match (state, lease_left) {
             (ServerState::Leader, _) if alone => (false, Duration::MAX),
             (ServerState::Leader, _) => (false, HEARTBEAT),
