@@ -1,7 +1,7 @@
 //! The simulated machines and their network, controlled from outside the simulation.
 
 use crate::machine::{Bootstrap, Command, Machine, Shared, Status, address};
-use crate::platform::Platform;
+use crate::platform::{self, Platform};
 use rand::RngExt;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -120,7 +120,7 @@ impl Cluster {
         let silent = power_loss && !self.network_is_faulty;
         let others: Vec<usize> = (0..self.machines.len()).filter(|other| silent && *other != number).collect();
         others.iter().for_each(|other| self.sim.partition(address(number), address(*other)));
-        self.sim.crash(address(number));
+        platform::crash(|| self.sim.crash(address(number)));
         others.iter().for_each(|other| self.sim.repair(address(number), address(*other)));
         self.machines[number].status.take();
         self.machines[number].commands.take();

@@ -13,7 +13,7 @@ impl Subscriber for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let maximum = match metadata.target() {
             target if target.starts_with("agent") || target.starts_with("simulation") => Level::DEBUG,
-            target if target.starts_with("openraft") => Level::WARN,
+            target if target.starts_with("openraft") => Level::ERROR,
             _ => return false,
         };
         metadata.is_event() && *metadata.level() <= maximum

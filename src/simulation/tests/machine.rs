@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tribune_gossip::{Pool, PoolConfig};
 use tribune_raft::{MemoryDisk, Peer, SnapshotRules, archive};
 use tribune_rpc::method::{KvsList, OperatorRaftRemovePeer, OperatorRaftTransferLeader};
@@ -24,6 +24,8 @@ const DATACENTER: &str = "dc1";
 const RPC_PORT: u16 = 8300;
 const GOSSIP_PORT: u16 = 8301;
 const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which the operator interrupts a command; turmoil has no TCP keepalive.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY_JOIN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The setting that decides what a server does when it has no Raft state.
@@ -101,7 +103,7 @@ fn name(machine: usize) -> String {
 impl Machine {
     /// Runs the process until it has left the cluster.
     pub async fn run(self: Rc<Self>) -> turmoil::Result {
-        platform::enter_machine(self.number);
+        let _process = platform::start_process(self.number);
         let port = tribune_rpc::listen(SocketAddr::new(address(self.number), RPC_PORT), PortLimits::default()).await?;
         let pool = Pool::start(self.pool_config()).await?;
         let gossip = Gossip::pools(DATACENTER, pool.clone(), None);
@@ -221,7 +223,7 @@ impl Machine {
         let (sender, mut commands) = mpsc::unbounded_channel();
         self.commands.replace(Some(sender));
         while let Some(command) = commands.recv().await {
-            let result = self.execute(&command, server, pool).await;
+            let result = timeout(COMMAND_TIMEOUT, self.execute(&command, server, pool)).await;
             tracing::info!(target: "simulation", ?command, ?result, "command finished");
             if matches!(command, Command::Leave) {
                 return;

@@ -16,20 +16,35 @@ mod scenario;
 mod workload;
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::ops::Range;
 use std::sync::Mutex;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
+use std::time::Duration;
 
 /// Seeds that `cargo test` runs.
 const DEFAULT_SEEDS: Range<u64> = 0..200;
 
+/// Real time after which a seed is given up; one normally takes about a second.
+const HANG_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// Runs one seed on a new thread, so that no thread-local state carries over from another seed.
 fn run(seed: u64, logs: bool) -> thread::Result<scenario::Report> {
-    let simulate = move || match logs {
-        true => tracing::subscriber::with_default(logger::Logger, || scenario::run(seed)),
-        false => scenario::run(seed),
+    let (finished, wait) = mpsc::channel::<()>();
+    let simulate = move || {
+        let _finished = finished;
+        match logs {
+            true => tracing::subscriber::with_default(logger::Logger, || scenario::run(seed)),
+            false => scenario::run(seed),
+        }
     };
     let thread = thread::Builder::new().name(format!("seed {seed}")).stack_size(16 << 20).spawn(simulate);
+    if wait.recv_timeout(HANG_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+        // The thread cannot be stopped, and `eprintln!` would be captured and lost.
+        let _ = writeln!(std::io::stderr(), "seed {seed} hangs: a task loops without letting time pass");
+        std::process::exit(1);
+    }
     thread.expect("failed to start a thread").join()
 }
 

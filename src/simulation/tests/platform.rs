@@ -4,8 +4,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use std::cell::RefCell;
-use std::collections::HashMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -24,6 +24,9 @@ thread_local! {
     static TRACE: RefCell<DefaultHasher> = RefCell::default();
     /// The machine that each tokio runtime belongs to; turmoil has one runtime per running host.
     static MACHINES: RefCell<HashMap<runtime::Id, usize>> = RefCell::default();
+    static CONNECTIONS_OPENED: Cell<u64> = const { Cell::new(0) };
+    /// During a crash, the connections that the machine has dropped, by number; see [`crash`].
+    static DROPPED: RefCell<Option<BTreeMap<u64, turmoil::net::TcpStream>>> = const { RefCell::new(None) };
 }
 
 /// Returns the simulated time since the start, or zero outside a host.
@@ -42,9 +45,28 @@ pub fn trace_hash() -> u64 {
     TRACE.with_borrow(DefaultHasher::finish)
 }
 
-/// Declares that the current runtime belongs to machine `number`.
-pub fn enter_machine(number: usize) {
+/// Declares that the current runtime belongs to machine `number`. The process must drop the
+/// returned value last.
+pub fn start_process(number: usize) -> Process {
     MACHINES.with_borrow_mut(|machines| machines.insert(Handle::current().id(), number));
+    Process
+}
+
+/// Closes the connections of a crashed process when dropped.
+pub struct Process;
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        drop(DROPPED.take());
+    }
+}
+
+/// Runs `drop_tasks`, and makes the connections of those tasks close in the order they were opened.
+/// tokio drops the tasks of a runtime in an order that depends on other runtimes in the process.
+pub fn crash(drop_tasks: impl FnOnce()) {
+    DROPPED.set(Some(BTreeMap::new()));
+    drop_tasks();
+    drop(DROPPED.take());
 }
 
 /// Returns the number of the machine that is running.
@@ -95,10 +117,7 @@ impl Network for Platform {
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
-        Box::pin(async move {
-            let stream: Box<dyn Stream> = Box::new(TcpStream(turmoil::net::TcpStream::connect(address).await?));
-            Ok(stream)
-        })
+        Box::pin(async move { turmoil::net::TcpStream::connect(address).await.map(TcpStream::boxed) })
     }
 
     fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
@@ -116,7 +135,7 @@ impl Listener for TcpListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async {
             let (stream, from) = self.listener.accept().await?;
-            Ok((Box::new(TcpStream(stream)) as Box<dyn Stream>, from))
+            Ok((TcpStream::boxed(stream), from))
         })
     }
 
@@ -125,27 +144,52 @@ impl Listener for TcpListener {
     }
 }
 
-struct TcpStream(turmoil::net::TcpStream);
+struct TcpStream {
+    number: u64,
+    /// `None` only while this value is dropped.
+    stream: Option<turmoil::net::TcpStream>,
+}
+
+impl TcpStream {
+    fn boxed(stream: turmoil::net::TcpStream) -> Box<dyn Stream> {
+        let number = CONNECTIONS_OPENED.replace(CONNECTIONS_OPENED.get() + 1);
+        Box::new(TcpStream { number, stream: Some(stream) })
+    }
+
+    fn stream(&mut self) -> Pin<&mut turmoil::net::TcpStream> {
+        Pin::new(self.stream.as_mut().expect("not dropped"))
+    }
+}
+
+impl Drop for TcpStream {
+    fn drop(&mut self) {
+        DROPPED.with_borrow_mut(|dropped| {
+            if let Some(dropped) = dropped {
+                dropped.extend(self.stream.take().map(|stream| (self.number, stream)));
+            }
+        });
+    }
+}
 
 impl AsyncRead for TcpStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
+        self.stream().poll_read(cx, buffer)
     }
 }
 
 impl AsyncWrite for TcpStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.0).poll_write(cx, bytes))?;
+        let written = ready!(self.stream().poll_write(cx, bytes))?;
         trace(&bytes[..written]);
         Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        self.stream().poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        self.stream().poll_shutdown(cx)
     }
 }
 
