@@ -3,7 +3,7 @@
 use super::dead::{self, Missing};
 use super::{health, reconcile};
 use crate::Server;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tribune_state::{Command, WatchSet};
@@ -17,6 +17,7 @@ pub(super) async fn run(server: Server) {
     let mut ticks = interval(server.config().server_health_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress = HashMap::new();
+    let mut healthy_since = BTreeMap::new();
     let mut missing = Missing::new(started);
     let mut prune_at = started + server.config().autopilot_interval;
     loop {
@@ -32,7 +33,8 @@ pub(super) async fn run(server: Server) {
         server.inner.health.publish(health.clone());
         tell(&server, missing.voter_target(&server)).await;
         dead::look(&server, &mut missing);
-        let promoted = promote(&server, &settings, &health, started.elapsed()).await;
+        track_learners(&mut healthy_since, &health);
+        let promoted = promote(&server, &settings, &health, &healthy_since, started.elapsed()).await;
         let prune = added || promoted || Instant::now() >= prune_at;
         if prune {
             prune_at = Instant::now() + server.config().autopilot_interval;
@@ -69,9 +71,23 @@ async fn ensure_config(server: &Server) {
     }
 }
 
+/// Records since when each non-voter has been healthy, by ID. The `StableSince` of the API is not
+/// used for this, because the wall clock can jump.
+fn track_learners(healthy_since: &mut BTreeMap<String, Instant>, health: &ClusterHealth) {
+    let learners = health.servers.iter().filter(|server| server.healthy && !server.voter);
+    let since = |id: &String| healthy_since.get(id).copied().unwrap_or_else(Instant::now);
+    *healthy_since = learners.map(|learner| (learner.id.clone(), since(&learner.id))).collect();
+}
+
 /// Lets servers vote that have been healthy for long enough. Right after an election nobody has been watched for so long,
 /// and health alone decides. True when there is a new voter.
-async fn promote(server: &Server, settings: &AutopilotConfig, health: &ClusterHealth, running: Duration) -> bool {
+async fn promote(
+    server: &Server,
+    settings: &AutopilotConfig,
+    health: &ClusterHealth,
+    healthy_since: &BTreeMap<String, Instant>,
+    running: Duration,
+) -> bool {
     let stabilization = settings.server_stabilization_time.to_std();
     let young = running < stabilization + stabilization / 10;
     let known = server.inner.directory.servers();
@@ -79,7 +95,8 @@ async fn promote(server: &Server, settings: &AutopilotConfig, health: &ClusterHe
     for ready in health.servers.iter().filter(|health| !health.voter && health.healthy) {
         let never =
             known.get(&ready.id).and_then(|member| member.server.as_ref()).is_none_or(|details| details.non_voter);
-        if never || !(young || health::stable_for(ready) >= stabilization) {
+        let stable = healthy_since.get(&ready.id).is_some_and(|since| since.elapsed() >= stabilization);
+        if never || !(young || stable) {
             continue;
         }
         tracing::info!(

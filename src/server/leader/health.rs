@@ -173,7 +173,7 @@ fn server_health(
         && index + settings.max_trailing_logs >= raft.last_log_index();
     let stable_since = match was {
         Some(was) if was.healthy == healthy => was.stable_since.clone(),
-        _ => chrono::DateTime::<Utc>::from(tribune_env::now()).to_rfc3339_opts(SecondsFormat::Secs, true),
+        _ => DateTime::<Utc>::from(tribune_env::now()).to_rfc3339_opts(SecondsFormat::Secs, true),
     };
     ServerHealth {
         leader: peer.id == server.config().node_id,
@@ -189,15 +189,6 @@ fn server_health(
         voter: peer.voter,
         stable_since,
     }
-}
-
-/// Time since the health of a server changed.
-pub(super) fn stable_for(health: &ServerHealth) -> std::time::Duration {
-    let since = DateTime::parse_from_rfc3339(&health.stable_since).map(|since| since.to_utc());
-    since
-        .ok()
-        .and_then(|since| (chrono::DateTime::<Utc>::from(tribune_env::now()) - since).to_std().ok())
-        .unwrap_or_default()
 }
 
 /// Healthy when all are; tolerant of as many losses as leave a majority of healthy voters.
