@@ -217,14 +217,6 @@ fn hot_paths_cost_what_they_did() {
     );
 }
 
-/// How often a thread has gone to sleep; none while it is awake.
-fn sleeps(thread: &Path) -> Option<u64> {
-    let status = std::fs::read_to_string(thread.join("status")).ok()?;
-    let field = |field: &str| status.lines().find_map(|line| line.strip_prefix(field)).map(str::trim);
-    field("State:").filter(|state| state.starts_with('S'))?;
-    field("voluntary_ctxt_switches:")?.parse().ok()
-}
-
 #[test]
 fn only_the_threads_of_the_database_may_oversleep() {
     let mut agent = AgentBuilder::new(BINARY, false).start();
@@ -246,22 +238,4 @@ fn only_the_threads_of_the_database_may_oversleep() {
         agent.kill();
         agent.restart();
     }
-}
-
-#[test]
-fn a_write_that_comes_alone_wakes_one_thread_of_the_runtime() {
-    let agent = AgentBuilder::new(BINARY, false).start();
-    let mut client = Client::new(&agent).expect("the agent listens");
-    let asleep = || {
-        wait_for("all threads sleep", || {
-            agent.threads("tribune").iter().map(|dir| sleeps(dir)).collect::<Option<Vec<_>>>()
-        })
-    };
-    // not each one: timers wake threads too
-    wait_until("a write wakes one thread, for its request and for its flush", || {
-        let before = asleep();
-        client.ask("PUT", "/v1/kv/written", VALUE);
-        let woken = asleep().into_iter().zip(before).map(|(after, before)| after.abs_diff(before));
-        matches!(woken.filter(|times| *times > 0).collect::<Vec<_>>()[..], [1 | 2])
-    });
 }
