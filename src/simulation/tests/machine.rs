@@ -51,6 +51,8 @@ pub enum Command {
         id: String,
     },
     TransferLeader,
+    /// Writes a key, and sets [`Shared::probe_succeeded`] if that is acknowledged.
+    Probe,
     SaveSnapshot,
     RestoreSnapshot,
     /// Reads all registers consistently into [`Shared::final_values`].
@@ -73,6 +75,7 @@ pub struct Shared {
     /// The machines that `retry_join` names.
     pub join: RefCell<Vec<usize>>,
     pub clients_stopped: Cell<bool>,
+    pub probe_succeeded: Cell<bool>,
     pub saved_snapshot: RefCell<Option<Vec<u8>>>,
     pub final_values: RefCell<Option<BTreeMap<u32, u64>>>,
 }
@@ -116,7 +119,6 @@ impl Machine {
                 () = self.clients_stopped() => {}
             }
         };
-        // Separate tasks would be polled less often, but could not borrow.
         tokio::select! {
             _ = async { tokio::join!(clients, self.retry_join(&pool), self.observe(&server)) } => {}
             () = self.serve_commands(&server, &pool) => {}
@@ -241,6 +243,10 @@ impl Machine {
             }
             Command::TransferLeader => {
                 server.call::<OperatorRaftTransferLeader>(TransferLeaderRequest::default()).await
+            }
+            Command::Probe => {
+                self.shared.probe_succeeded.set(workload::probe(server).await || self.shared.probe_succeeded.get());
+                Ok(())
             }
             Command::SaveSnapshot => self.save_snapshot(server).await,
             Command::RestoreSnapshot => self.restore_snapshot(server).await,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tribune_env::rng;
 
 /// Events that a few hundred seeds must produce between them.
-pub const EXPECTED_EVENTS: [&str; 16] = [
+pub const EXPECTED_EVENTS: &[&str] = &[
     "acknowledged operation",
     "acknowledged restore",
     "acquired lock",
@@ -30,6 +30,7 @@ pub const EXPECTED_EVENTS: [&str; 16] = [
     "fault: crash",
     "fault: crash of all servers",
     "fault: network",
+    "outage of a minority",
 ];
 
 /// The result of a seed that violated no invariant.
@@ -114,7 +115,7 @@ impl Scenario {
     /// Performs one operator action on a healed cluster, usually with faults during its course.
     fn act(&mut self) {
         let size = self.cluster.members().len();
-        match rng().random_range(0..20) {
+        match rng().random_range(0..22) {
             0..4 if size > 1 => return self.rebuild(),
             4..8 if size > 1 => self.replace(),
             8 if size == 3 => return self.replace_all(),
@@ -125,19 +126,65 @@ impl Scenario {
                 self.log("action: transfer leadership", ());
                 self.cluster.send(self.any_member(), Command::TransferLeader);
             }
+            16..19 if size > 1 => return self.lose_minority(),
             _ => self.inject_faults(),
         }
         self.inject_faults();
     }
 
-    /// Kills a server, wipes its disk and starts it again with the same command.
+    /// Picks one server, or up to two of five.
+    fn minority(&self) -> Vec<usize> {
+        let mut minority = vec![self.victim(), self.any_member()];
+        minority.truncate(rng().random_range(1..=(self.cluster.members().len() - 1) / 2));
+        minority.dedup();
+        minority
+    }
+
+    /// Takes a minority away, and requires that the others accept writes before it is back.
+    fn lose_minority(&mut self) {
+        let mut lost = self.minority();
+        let mut majority = self.cluster.members();
+        match rng().random_range(0..4) {
+            0 => self.crash(lost.clone()),
+            1 if majority.len() == 5 => {
+                // The leader keeps one follower, which the only possible quorum needs.
+                let leader = self.cluster.leader().unwrap_or(lost[0]);
+                majority.retain(|member| *member != leader);
+                majority.shuffle(&mut rng());
+                self.crash(vec![majority[0]]);
+                majority[2..].iter().for_each(|member| self.cluster.cut_link(leader, *member));
+                lost = vec![leader, majority[0]];
+            }
+            _ => {
+                let fault =
+                    choose(&[LinkFault::Drop, LinkFault::DropOutbound, LinkFault::DropInbound, LinkFault::Stall]);
+                self.log("fault: network", (fault, &lost));
+                self.cluster.disturb_links(&lost, fault);
+            }
+        }
+        self.log("outage of a minority", &lost);
+        majority.retain(|member| !lost.contains(member));
+        self.cluster.run_for(millis(500..5000));
+        self.cluster.shared.probe_succeeded.set(false);
+        self.cluster.expect("the majority to accept a write", |cluster| {
+            cluster.send(choose(&majority), Command::Probe);
+            cluster.run_for(Duration::from_secs(1));
+            cluster.shared.probe_succeeded.get()
+        });
+    }
+
+    /// Kills a minority, wipes their disks and starts them again with the same command.
     fn rebuild(&mut self) {
-        let (victim, keep_node_id) = (self.victim(), rng().random());
-        let bootstraps = self.cluster.machine(victim).bootstrap == Bootstrap::Alone;
-        let event = if bootstraps { "action: rebuild the bootstrap server" } else { "action: rebuild" };
-        self.log(event, (victim, keep_node_id));
-        self.cluster.crash(victim, rng().random());
-        self.cluster.wipe(victim, keep_node_id);
+        let mut bootstraps = false;
+        for victim in self.minority() {
+            let keep_node_id = rng().random();
+            let alone = self.cluster.machine(victim).bootstrap == Bootstrap::Alone;
+            let event = if alone { "action: rebuild the bootstrap server" } else { "action: rebuild" };
+            self.log(event, (victim, keep_node_id));
+            self.cluster.crash(victim, rng().random());
+            self.cluster.wipe(victim, keep_node_id);
+            bootstraps |= alone;
+        }
         self.cluster.run_for(choose(&[Duration::ZERO, millis(0..2000), millis(0..12_000)]));
         self.cluster.restart_crashed();
         // An empty bootstrap server that reaches no other server must assume a first start. The
@@ -154,8 +201,6 @@ impl Scenario {
             self.log("action: add", self.cluster.members());
             self.cluster.add(self.bootstrap);
             self.inject_faults();
-            self.cluster.repair_network();
-            self.cluster.restart_crashed();
             self.heal();
             self.remove(victim);
         } else {
@@ -249,7 +294,11 @@ impl Scenario {
         let mut side = vec![self.victim(), self.any_member()];
         side.truncate(choose(&[1, 1, 2]));
         side.dedup();
-        match rng().random_range(0..12) {
+        match rng().random_range(0..13) {
+            12 => {
+                self.log("action: transfer leadership", ());
+                self.cluster.send(side[0], Command::TransferLeader);
+            }
             0..4 => self.crash(side),
             4 => {
                 self.log("fault: crash of all servers", ());

@@ -89,6 +89,12 @@ async fn write(server: &Server, history: &RefCell<History>, key: u32, mut operat
     history.borrow_mut().respond(number, operation);
 }
 
+/// Writes a key that is not a register, and returns whether the write was acknowledged.
+pub async fn probe(server: &Server) -> bool {
+    let dir_ent = DirEntry { key: "probe".into(), ..DirEntry::default() };
+    call::<KvsApply>(server, KvRequest { op: KvOp::Set, dir_ent, ..KvRequest::default() }).await.is_some()
+}
+
 /// Competes for one lock until the future is dropped.
 pub async fn use_lock(server: &Server, history: &RefCell<History>) {
     loop {
