@@ -205,7 +205,7 @@ impl Machine {
                 self.shared.history.borrow_mut().observe_leader(raft.term(), &raft.id());
             }
             // Hashing is slow in a debug build, and all servers must pick the same indexes.
-            if applied > last_applied && (applied % 8 == 0 || self.shared.clients_stopped.get()) {
+            if applied > last_applied && (applied.is_multiple_of(8) || self.shared.clients_stopped.get()) {
                 let state = server.store().snapshot();
                 let position = (applied, state.last_index());
                 self.shared.history.borrow_mut().observe_state(self.number, position, state.hash());

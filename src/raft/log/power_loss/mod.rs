@@ -174,12 +174,12 @@ impl Workload {
 
     fn open(&mut self) {
         self.log = Some(DiskLog::open(&self.disk.path().join("log"), 0).unwrap().0);
-        self.check("open", &[self.state.clone()]);
+        self.check("open", std::slice::from_ref(&self.state));
     }
 
     fn close(&mut self) {
         self.log = None;
-        self.check("close", &[self.state.clone()]);
+        self.check("close", std::slice::from_ref(&self.state));
         self.check_commit_index(Crash::LoseAll);
     }
 
@@ -252,7 +252,7 @@ impl Workload {
         let (upto, _) = self.state.entries[self.state.entries.len() - remaining - 1];
         self.commit("purge", &[Change::Purge(upto)], remaining);
         while self.log().tidy().unwrap() {}
-        self.check("tidy", &[self.state.clone()]);
+        self.check("tidy", std::slice::from_ref(&self.state));
     }
 
     /// Purges beyond the end of the log, as the installation of a snapshot does.
@@ -266,7 +266,7 @@ impl Workload {
     fn rebuild(&mut self) {
         self.log().settle().unwrap();
         self.log().rewrite().unwrap();
-        self.check("rebuild", &[self.state.clone()]);
+        self.check("rebuild", std::slice::from_ref(&self.state));
     }
 
     /// Crashes at each sync call of the last operation, where any of `steps` is valid, and after its return.
