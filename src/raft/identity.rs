@@ -13,7 +13,7 @@
 use super::Raft;
 use super::archive::Sum;
 use super::codec::{self, Request, Response};
-use super::engine::{LogId, StoredMembership, Vote};
+use super::engine::{LogId, Membership, StoredMembership, Vote};
 use bytes::BufMut;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteResponse;
@@ -85,9 +85,21 @@ pub(crate) fn derive_cluster_id(membership: &StoredMembership) -> Uuid {
     let mut input = Vec::new();
     codec::put_optional_log_id(&mut input, membership.log_id().as_ref());
     membership.nodes().for_each(|(id, _)| input.put_u128(id.as_u128()));
+    hash_to_uuid(&input, Version::Custom)
+}
+
+/// Returns the ID of a cluster that `peers.json` has reduced to `survivors`. Every survivor derives
+/// the same one, and it keeps the UUID version of `cluster`.
+pub(crate) fn successor_cluster_id(cluster: Uuid, survivors: &Membership) -> Uuid {
+    let mut input = cluster.as_bytes().to_vec();
+    survivors.nodes().for_each(|(id, _)| input.put_u128(id.as_u128()));
+    hash_to_uuid(&input, cluster.get_version().unwrap_or(Version::Random))
+}
+
+fn hash_to_uuid(input: &[u8], version: Version) -> Uuid {
     let mut bytes = [0; 16];
-    bytes.copy_from_slice(&Sum::of(&input)[..16]);
-    Builder::from_bytes(bytes).with_variant(Variant::RFC4122).with_version(Version::Custom).into_uuid()
+    bytes.copy_from_slice(&Sum::of(input)[..16]);
+    Builder::from_bytes(bytes).with_variant(Variant::RFC4122).with_version(version).into_uuid()
 }
 
 /// The identity of the local server, shared between request handlers and outgoing links.

@@ -1,7 +1,7 @@
 //! `peers.json`: a new set of servers for a cluster that lost its quorum (`spec/snapshot.md` 8).
 
 use super::engine::{LogId, Membership, ServerNode, StoredMembership, log_id, term_of};
-use super::identity::Identity;
+use super::identity::{Identity, successor_cluster_id};
 use super::log::sync;
 use super::start::Opened;
 use super::{Peer, Raft, RaftError};
@@ -27,6 +27,7 @@ surviving server, written while all of them are stopped. It is read once at star
 ";
 
 #[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
 struct Server {
     id: String,
     address: String,
@@ -222,13 +223,21 @@ async fn rewrite(opened: &mut Opened, membership: Membership) -> Result<(), io::
         opened.machine.apply(futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
     }
     let mut view = opened.machine.view().ok_or_else(|| io::Error::other("nothing to recover"))?;
+    let stored = opened.log.identity();
+    // The operator has declared this log complete, so an earlier fence no longer applies.
+    let mut identity = Identity { fence: None, recovered_at: Some(last), ..stored };
+    // Voters that are left out can return with their data and elect a leader of their own. A new
+    // cluster ID keeps the two histories apart. An interrupted recovery has already changed it.
+    let drops_voters = view.at.membership.voter_ids().any(|voter| membership.get_node(&voter).is_none());
+    if drops_voters && stored.recovered_at != Some(last) {
+        identity.cluster = stored.cluster.map(|cluster| successor_cluster_id(cluster, &membership));
+    }
+    opened.log.save_identity(identity).await?;
     view.at.membership = StoredMembership::new(Some(view.at.applied), membership);
     opened.machine.set_membership(view.at.membership.clone());
     let snapshots = opened.snapshots.clone();
     tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)??;
     opened.log.purge(last).await?;
-    // The operator has declared this log complete, so an earlier fence no longer applies.
-    opened.log.save_identity(Identity { fence: None, recovered_at: Some(last), ..opened.log.identity() }).await?;
     opened.log.synced().await
 }
 
@@ -268,6 +277,13 @@ mod tests {
             assert!(error.contains(expected), "{servers:?}: {error}");
         }
         assert!(matches!(check(&[(1, local, false)], Some(log_id(3, 5))), Err(InvalidPeers::Outdated)));
+    }
+
+    #[test]
+    fn a_misspelled_key_is_rejected() {
+        let json = format!(r#"[{{"id": "{}", "address": "127.0.0.1:8300", "nonvoter": true}}]"#, Uuid::from_u128(1));
+        let error = parse(json.as_bytes(), Uuid::from_u128(1), "127.0.0.1:8300", None).unwrap_err();
+        assert!(error.to_string().contains("unknown field `nonvoter`"), "{error}");
     }
 
     #[test]

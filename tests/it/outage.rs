@@ -219,3 +219,48 @@ fn generated_peers_json_is_rejected_after_the_quorum_returned() {
     let log = failed_start(&mut cluster.servers[0]);
     assert!(log.contains("the cluster regained its quorum"), "{log}");
 }
+
+#[test]
+fn servers_that_return_stay_apart_from_a_recovered_survivor() {
+    let mut cluster = cluster(3);
+    cluster.servers[0].write("key", "before");
+    cluster.wait_replicated("key", "before");
+    cluster.servers[1..].iter_mut().for_each(TestAgent::kill);
+    wait_recoverable(&cluster.servers[0]);
+    cluster.servers[0].cli_ok(&["operator", "raft", "recover", "-servers=s1", "-yes"]);
+    cluster.servers[0].stop();
+    cluster.servers[1..].iter_mut().for_each(TestAgent::restart_member);
+    cluster.servers[1].write("key", "majority");
+
+    cluster.servers[0].restart_member();
+    cluster.servers[0].write("other", "survivor");
+    for server in &cluster.servers[..2] {
+        wait_until("the conflict in tribune health", || {
+            stdout(&server.cli(&["health"])).contains("two clusters with the same datacenter name")
+        });
+    }
+    assert_eq!(cluster.servers[0].raft_servers().len(), 1);
+    assert_eq!(cluster.servers[0].read("key").as_deref(), Some("before"));
+    for server in &cluster.servers[1..] {
+        server.write("more", &server.name);
+        assert_eq!(server.read("key").as_deref(), Some("majority"));
+        assert_eq!(server.read("other"), None);
+    }
+}
+
+#[test]
+fn client_agents_follow_a_recovered_cluster() {
+    let mut cluster = cluster(3);
+    let client = member("client").retry_join(std::slice::from_ref(&cluster.servers[0].address)).start();
+    client.write("key", "before");
+    cluster.wait_replicated("key", "before");
+    drop(cluster.servers.split_off(1));
+    let survivor = &mut cluster.servers[0];
+    wait_recoverable(survivor);
+    survivor.cli_ok(&["operator", "raft", "recover", "-servers=s1", "-yes"]);
+    survivor.stop();
+    survivor.restart_member();
+    client.write("other", "after");
+    assert_eq!(client.read("key").as_deref(), Some("before"));
+    wait_until("a healthy client agent", || survivor.health_of_node("client") == "passing");
+}
