@@ -172,14 +172,20 @@ impl Workload {
         self.log.as_mut().expect("the log is open")
     }
 
+    /// Checks the crash states of a step that must not change the contents of the log.
+    fn check_unchanged(&mut self, step: &str) {
+        let state = self.state.clone();
+        self.check(step, &[state]);
+    }
+
     fn open(&mut self) {
         self.log = Some(DiskLog::open(&self.disk.path().join("log"), 0).unwrap().0);
-        self.check("open", std::slice::from_ref(&self.state));
+        self.check_unchanged("open");
     }
 
     fn close(&mut self) {
         self.log = None;
-        self.check("close", std::slice::from_ref(&self.state));
+        self.check_unchanged("close");
         self.check_commit_index(Crash::LoseAll);
     }
 
@@ -252,7 +258,7 @@ impl Workload {
         let (upto, _) = self.state.entries[self.state.entries.len() - remaining - 1];
         self.commit("purge", &[Change::Purge(upto)], remaining);
         while self.log().tidy().unwrap() {}
-        self.check("tidy", std::slice::from_ref(&self.state));
+        self.check_unchanged("tidy");
     }
 
     /// Purges beyond the end of the log, as the installation of a snapshot does.
@@ -266,7 +272,7 @@ impl Workload {
     fn rebuild(&mut self) {
         self.log().settle().unwrap();
         self.log().rewrite().unwrap();
-        self.check("rebuild", std::slice::from_ref(&self.state));
+        self.check_unchanged("rebuild");
     }
 
     /// Crashes at each sync call of the last operation, where any of `steps` is valid, and after its return.
