@@ -12,6 +12,7 @@ mod history;
 mod logger;
 mod machine;
 mod platform;
+mod regressions;
 mod scenario;
 mod workload;
 
