@@ -43,6 +43,18 @@ fn replicated(agent: &TestAgent) -> Vec<Value> {
     ids
 }
 
+/// Starts a secondary datacenter with ACLs and token replication.
+fn secondary(primary: &TestAgent) -> TestAgent {
+    let acl = format!(
+        r#"acl {{ enabled = true default_policy = "deny" enable_token_replication = true
+                  tokens {{ agent = "{MANAGEMENT}" replication = "{MANAGEMENT}" }} }}"#
+    );
+    let far = member("far").server_of(1).arg("-datacenter=dc2").arg(format!("-retry-join-wan={}", primary.address));
+    let mut far = far.file("primary.hcl", PRIMARY).hcl(&acl).no_wait().start();
+    far.use_token(MANAGEMENT);
+    far
+}
+
 #[test]
 fn replication_pauses_while_the_primary_is_empty_and_resumes_after_its_restore() {
     let mut near = member("near").acl().server_of(1).hcl(PRIMARY).start();
@@ -50,13 +62,7 @@ fn replication_pauses_while_the_primary_is_empty_and_resumes_after_its_restore()
     near.token(r#"key "a" { policy = "read" }"#);
     near.put_ok("/v1/acl/role", r#"{"Name": "ops"}"#);
     near.put_ok("/v1/connect/intentions/exact?source=web&destination=db", r#"{"Action": "deny"}"#);
-    let acl = format!(
-        r#"acl {{ enabled = true default_policy = "deny" enable_token_replication = true
-                  tokens {{ agent = "{MANAGEMENT}" replication = "{MANAGEMENT}" }} }}"#
-    );
-    let far = member("far").server_of(1).arg("-datacenter=dc2").arg(format!("-retry-join-wan={}", near.address));
-    let mut far = far.hcl(PRIMARY).hcl(&acl).no_wait().start();
-    far.use_token(MANAGEMENT);
+    let mut far = secondary(&near);
     wait_until("replication", || replicated(&far) == replicated(&near));
     let before = replicated(&far);
     snapshot(&near, "save");
@@ -106,4 +112,93 @@ fn operator_accepts_a_rollback_to_an_older_snapshot() {
     assert_eq!(far.cli_ok(&["operator", "resume-replication"]), "Replication resumed\n");
     wait_until("the rollback", || !has_entry(&far, "new") && has_entry(&far, "old"));
     wait_until("no fault", || !health(&far).contains("paused"));
+}
+
+/// Starts a primary and a secondary datacenter with ACLs and token replication.
+fn federation() -> (TestAgent, TestAgent) {
+    let near = member("near").acl().server_of(1).hcl(PRIMARY).start();
+    write_entry(&near, "web");
+    let far = secondary(&near);
+    (near, far)
+}
+
+#[track_caller]
+fn wait_replicated(near: &TestAgent, far: &TestAgent) {
+    wait_until("replication", || replicated(far) == replicated(near) && replicated(far)[0] != "");
+}
+
+#[test]
+fn unrelated_writes_do_not_end_a_pause() {
+    let (near, mut far) = federation();
+    let (revoked, _) = near.token("");
+    wait_replicated(&near, &far);
+    snapshot(&near, "save");
+    // the rollback loses an entry and brings back a token
+    assert_eq!(near.delete(&format!("/v1/acl/token/{revoked}")).status, 200);
+    write_entry(&near, "new");
+    wait_replicated(&near, &far);
+    let (before, current) = (replicated(&far), near.dir.join("current.snap").display().to_string());
+    near.cli_ok(&["snapshot", "save", &current]);
+    snapshot(&near, "restore");
+    wait_until("both pauses", || health(&far).matches("went backwards").count() == 2);
+
+    far.kill();
+    near.put_ok("/v1/acl/token", r#"{"Local": true}"#);
+    write_entry(&near, "unrelated");
+    far.restart_member();
+    wait_until("the pause to hold", || {
+        let health = health(&far);
+        health.contains("tokens, config entries is paused") && health.contains("operator resume-replication")
+    });
+    assert_eq!(replicated(&far), before);
+
+    near.cli_ok(&["snapshot", "restore", &current]);
+    write_entry(&near, "later");
+    wait_until("a new entry", || has_entry(&far, "later"));
+    wait_until("no fault", || !health(&far).contains("paused"));
+    wait_replicated(&near, &far);
+}
+
+#[test]
+fn resume_accepts_only_the_primary_that_exists_then() {
+    let (mut near, far) = federation();
+    near.token("");
+    wait_replicated(&near, &far);
+    snapshot(&near, "save");
+    near.put_ok("/v1/acl/role", r#"{"Name": "lost"}"#);
+    wait_replicated(&near, &far);
+    snapshot(&near, "restore");
+    wait_until("the pause", || health(&far).contains("went backwards"));
+    let root = replicated(&far)[0].clone();
+    let tokens = far.get("/v1/acl/tokens").json();
+
+    near.kill();
+    let output = far.cli(&["operator", "resume-replication"]);
+    assert!(!output.status.success(), "an unreachable primary was accepted");
+    near.restart_member();
+    wait_until("the resume", || stdout(&far.cli(&["operator", "resume-replication"])) == "Replication resumed\n");
+    wipe(&mut near, &far);
+    let all_paused = "policies, roles, tokens, config entries, federation states, CA roots is paused";
+    wait_until("another pause", || health(&far).contains(all_paused));
+    assert_eq!((&replicated(&far)[0], far.get("/v1/acl/tokens").json()), (&root, tokens));
+
+    assert_eq!(far.cli_ok(&["operator", "resume-replication"]), "Replication resumed\n");
+    wait_replicated(&near, &far);
+}
+
+/// The records are stored under the primary's name, so a new name leaves the secondary without any, like an upgrade.
+#[test]
+fn secondary_without_records_recognizes_a_different_primary() {
+    let (mut near, mut far) = federation();
+    wait_replicated(&near, &far);
+    let before = replicated(&far);
+    near.kill();
+    far.kill();
+    let settings = PRIMARY.replace("dc1", "dc3");
+    let other = member("other").acl().server_of(1).arg("-datacenter=dc3").hcl(&settings).start();
+    std::fs::write(far.dir.join("config/primary.hcl"), &settings).expect("written");
+    far.restart_member();
+    wait_until("the WAN join", || other.cli(&["join", "-wan", &far.address]).status.success());
+    wait_until("the pause", || health(&far).contains("tokens, config entries, federation states, CA roots is paused"));
+    assert_eq!(replicated(&far), before);
 }

@@ -21,7 +21,7 @@ pub(super) use authority::{ensure, prune};
 pub(super) use lifetime::{report, rotate_in_time, warn};
 pub(super) use pace::Pace;
 pub(super) use provider::trust_domain;
-pub(super) use secondary::follow_primary;
+pub(super) use secondary::{adopted_trust_domain, follow_primary};
 pub(super) use sign::server_certificate;
 pub(super) use trust::follow;
 

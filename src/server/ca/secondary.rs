@@ -1,6 +1,6 @@
 //! A secondary datacenter: it signs with an intermediate certificate of the primary one (`spec/mesh.md` 4.2).
 
-use super::authority::{active, keep, serial, store};
+use super::authority::{Authority, active, keep, serial, store};
 use super::provider::{Signer, key_id, state_id, trust_domain};
 use super::settings::BuiltIn;
 use crate::leader::rollback::{self, Replicated};
@@ -55,10 +55,22 @@ pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<
     let query = QueryOptions { min_query_index: *seen, max_query_time: wait, token, ..QueryOptions::default() };
     let roots = server.ask_primary::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await?;
     let index = roots.meta.index;
-    rollback::verify(server, Replicated::CaRoots, index).await?;
+    // a primary that lists the root in use has at least reached the rotation to it
+    let loses_data = |_| adopted(server).is_some_and(|ours| !roots.roots.iter().any(|root| root.id == ours.root.id));
+    rollback::verify(server, Replicated::CaRoots, index, loses_data).await?;
     ensure(server, &roots).await?;
     *seen = if index < *seen { 0 } else { index.max(1) };
     Ok(())
+}
+
+/// Returns the CA if it signs with an intermediate certificate from a primary datacenter.
+fn adopted(server: &Server) -> Option<Authority> {
+    active(server).ok().filter(|authority| !authority.state.intermediate_cert.is_empty())
+}
+
+/// Returns the trust domain that this datacenter has adopted from a primary, if any.
+pub(crate) fn adopted_trust_domain(server: &Server) -> Option<String> {
+    adopted(server).map(|authority| trust_domain(&authority.config.cluster_id))
 }
 
 /// The intermediate certificate in force is of this root, and in the first half of its life.

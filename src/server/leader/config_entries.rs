@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
 use tribune_mesh::{ConfigEntry, Kind};
+use tribune_rpc::Method;
 use tribune_rpc::method::ConfigEntryListAll;
 use tribune_state::{Command, WatchSet};
 use tribune_telemetry::metrics::Gauge;
@@ -51,24 +52,36 @@ pub(super) const COPIES: Copies = Copies {
     matters: |_| true,
 };
 
+/// Returns the primary's entries.
+pub(super) async fn list(server: &Server, query: QueryOptions) -> Result<<ConfigEntryListAll as Method>::Reply> {
+    let kinds = Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect();
+    let datacenter = server.acl().primary_datacenter.clone();
+    server.ask_primary::<ConfigEntryListAll>(ConfigEntryListAllRequest { datacenter, kinds, query }).await
+}
+
 /// One comparison with the primary; the index that the copies are good for.
 async fn round(server: &Server, last: Index, apply: &mut Pace) -> Result<Index> {
-    let acl = &server.config().acl;
-    let token = acl.tokens.replication();
-    let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
-    let args = ConfigEntryListAllRequest {
-        datacenter: acl.primary_datacenter.clone(),
-        kinds: Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect(),
-        query,
-    };
-    let theirs = server.ask_datacenter::<ConfigEntryListAll>(acl.primary_datacenter.clone(), &args).await?;
+    let token = server.acl().tokens.replication();
+    let theirs = list(server, QueryOptions { token, min_query_index: last, ..QueryOptions::default() }).await?;
     if theirs.meta.results_filtered_by_acls {
         return Err(Error::new("the replication token may not read all config entries"));
     }
-    rollback::verify(server, Replicated::ConfigEntries, theirs.meta.index).await?;
     let ours = server.store().snapshot().config_entries(&mut WatchSet::none(), None).1;
+    let loses_data = |highest| loses_data(&ours, &theirs.entries, highest);
+    rollback::verify(server, Replicated::ConfigEntries, theirs.meta.index, loses_data).await?;
     make(server, difference(&ours, &theirs.entries), apply).await?;
     Ok(theirs.meta.index)
+}
+
+/// Returns whether replication would delete an entry, or store one that was last written at or before `highest`.
+fn loses_data(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>], highest: Index) -> bool {
+    let (ours, theirs) = (by_name(ours), by_name(theirs));
+    ours.keys().any(|name| !theirs.contains_key(name))
+        || theirs.iter().filter(|(_, entry)| entry.modify_index() <= highest).any(|(name, entry)| {
+            let mut entry = ConfigEntry::clone(entry);
+            entry.seal();
+            !ours.get(name).is_some_and(|copy| copy.is_same(&entry))
+        })
 }
 
 /// Entries by kind and name, without those that every datacenter has for itself.

@@ -105,9 +105,11 @@ async fn round(server: &Server, last: Index, pace: &mut Pace) -> Result<Index> {
     let query = QueryOptions { token, min_query_index: last, ..QueryOptions::default() };
     let args = DcRequest { datacenter: acl.primary_datacenter.clone(), query, ..DcRequest::default() };
     let theirs = server.ask_datacenter::<FederationStateList>(acl.primary_datacenter.clone(), &args).await?;
-    rollback::verify(server, Replicated::FederationStates, theirs.meta.index).await?;
     let ours = server.store().snapshot().federation_states(&mut WatchSet::none()).1;
-    for (op, state) in difference(&ours, &theirs.states) {
+    let changes = difference(&ours, &theirs.states);
+    let loses_data = |_| changes.iter().any(|(op, _)| matches!(op, FederationStateOp::Delete));
+    rollback::verify(server, Replicated::FederationStates, theirs.meta.index, loses_data).await?;
+    for (op, state) in changes {
         pace.wait(1).await;
         apply(server, op, state).await?;
     }

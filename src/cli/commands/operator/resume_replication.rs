@@ -16,6 +16,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   lost state. This command accepts the primary as it is now: the secondary
   deletes the policies, roles, global tokens and config entries that the
   primary no longer has, and adopts its CA. Run it in each secondary.
+  The primary must be reachable and accept the replication token.
 
   It is not needed after a current snapshot was restored in the primary.
   The token needs operator:write.",

@@ -16,7 +16,7 @@ use tribune_rpc::method::*;
 use tribune_state::{Command, TokenFilter, WatchSet};
 use tribune_telemetry::metrics::gauge;
 use tribune_types::acl::*;
-use tribune_types::{Blob, Error, Index, QueryOptions, Result, msgpack};
+use tribune_types::{Blob, Error, Index, QueryOptions, Result, Timestamp, msgpack};
 
 /// Rounds a second, and how many may follow each other at once.
 const ROUND: (Duration, u32) = (Duration::from_secs(1), 5);
@@ -57,6 +57,11 @@ pub(super) trait ReplicatedKind {
 
     /// Some of the primary's objects; those that came with the list need not be fetched.
     async fn fetch(server: &Server, options: QueryOptions, ids: Vec<String>) -> Result<Vec<Arc<Self::Row>>>;
+
+    /// Returns whether the local copy of an object has expired, so that losing it does not matter.
+    fn is_expired(_server: &Server, _id: &str) -> bool {
+        false
+    }
 
     /// Id of an object.
     fn id(row: &Self::Row) -> &str;
@@ -135,7 +140,13 @@ fn options(server: &Server, last: Index) -> Result<QueryOptions, Trouble> {
 /// One comparison with the primary; the index that the copies are good for.
 async fn round<K: ReplicatedKind>(server: &Server, last: Index, apply: &mut Pace) -> Result<Index, Trouble> {
     let (index, theirs, mut rows) = K::theirs(server, options(server, last)?).await?;
-    rollback::verify(server, K::KIND, index).await?;
+    let loses_data = |highest| {
+        let (gone, wanted) = difference(&K::ours(server), &theirs, 0);
+        let is_old = |id| theirs.get(id).is_some_and(|version: &Version| version.modify_index <= highest);
+        gone.iter().any(|id| !K::is_expired(server, id))
+            || wanted.iter().any(|id| is_old(id) && !K::is_expired(server, id))
+    };
+    rollback::verify(server, K::KIND, index, loses_data).await?;
     // an operator may have accepted a rollback
     let last = if index < last { 0 } else { last };
     let (gone, wanted) = difference(&K::ours(server), &theirs, last);
@@ -316,6 +327,11 @@ impl ReplicatedKind for Tokens {
             ));
         }
         Ok(batch.tokens)
+    }
+
+    fn is_expired(server: &Server, id: &str) -> bool {
+        let (_, token) = server.store().snapshot().acl_token(&mut WatchSet::none(), id);
+        token.is_some_and(|token| token.is_expired(Timestamp::now()))
     }
 
     fn id(row: &AclToken) -> &str {

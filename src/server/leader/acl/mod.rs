@@ -6,12 +6,16 @@ mod reap;
 
 pub(super) use reap::reap;
 
+use super::rollback::Replicated;
 use crate::Server;
 use crate::acl::management_token;
+use copy::ReplicatedKind;
 use tribune_state::{Command, WatchSet};
 use tribune_types::acl::*;
 use tribune_types::validate::check_uuid;
-use tribune_types::{Result, SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest, Timestamp};
+use tribune_types::{
+    Index, QueryOptions, Result, SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest, Timestamp,
+};
 
 /// Description of the token of `acl.tokens.initial_management`.
 const INITIAL_DESCRIPTION: &str = "Initial Management Token";
@@ -29,6 +33,17 @@ pub(super) async fn initialize(server: &Server) -> Result<()> {
         anonymous(server).await?;
     }
     server_management(server).await
+}
+
+/// Returns the primary's index of policies, roles or tokens. Returns zero for other kinds, and without ACLs.
+pub(super) async fn primary_index(server: &Server, kind: Replicated, query: QueryOptions) -> Result<Index> {
+    Ok(match kind {
+        _ if !server.acl().enabled => 0,
+        Replicated::Policies => copy::Policies::theirs(server, query).await?.0,
+        Replicated::Roles => copy::Roles::theirs(server, query).await?.0,
+        Replicated::Tokens => copy::Tokens::theirs(server, query).await?.0,
+        Replicated::ConfigEntries | Replicated::FederationStates | Replicated::CaRoots => 0,
+    })
 }
 
 /// Copies the ACL system of the primary datacenter; runs in the others.
