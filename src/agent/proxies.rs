@@ -47,6 +47,9 @@ const LAST_GRACE: Duration = Duration::from_secs(5);
 /// Name of the critical check that a proxy has while it rejects all traffic.
 const CONFIGURATION_CHECK: &str = "Built-in Proxy Configuration";
 
+/// TTL checks that the agent made critical, by ID: their own status and output, and the output that replaced it.
+type Overridden = BTreeMap<String, (CheckStatus, String, String)>;
+
 /// The proxies that run, by the ids of their registrations.
 #[derive(Default)]
 pub(super) struct Proxies {
@@ -129,6 +132,29 @@ impl Agent {
         };
         // this fails only if the proxy has just been deregistered
         let _ = self.local().add_check(check, &self.token_of_proxy(proxy), false);
+    }
+
+    /// Keeps the TTL checks of a proxy critical while its token is revoked, and restores them afterwards.
+    ///
+    /// That token cannot add the configuration check to the catalog, but the agent token can update existing checks.
+    /// Checks that probe the proxy fail by themselves.
+    fn override_ttl_checks(&self, proxy: &str, violation: Option<&Violation>, overridden: &mut Overridden) {
+        let update = |id: &str, status, output: &str| self.local().update_check(id, status, output, Instant::now());
+        let Some(violation @ Violation::Revoked(_)) = violation else {
+            for (id, (status, output, reason)) in std::mem::take(overridden) {
+                if self.local().check(&id).is_some_and(|check| check.output == reason) {
+                    update(&id, status, &output);
+                }
+            }
+            return;
+        };
+        for check in self.local().checks_of(proxy).iter().filter(|check| check.kind == "ttl") {
+            let mut statuses = [CheckStatus::Passing, CheckStatus::Warning].into_iter();
+            let Some(status) = statuses.find(|status| status.as_str() == check.status) else { continue };
+            let reason = violation.to_string();
+            update(&check.check_id, CheckStatus::Critical, &reason);
+            overridden.insert(check.check_id.clone(), (status, check.output.clone(), reason));
+        }
     }
 
     /// A proxy that is a program of its own and asks with this token. `node` is where it is registered if not with this agent.
@@ -283,10 +309,13 @@ async fn notice(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
 async fn report_violations(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     let mut violations = sidecar.violation();
     let Some(mut changes) = agent.upgrade().map(|inner| inner.local.subscribe()) else { return };
+    let mut overridden = Overridden::new();
     loop {
         let violation = violations.borrow_and_update().clone();
-        let Some(inner) = agent.upgrade() else { return };
-        Agent { inner }.report_violation(id, violation.as_ref());
+        let Some(strong) = agent.upgrade().map(|inner| Agent { inner }) else { return };
+        strong.report_violation(id, violation.as_ref());
+        strong.override_ttl_checks(id, violation.as_ref(), &mut overridden);
+        drop(strong);
         let changed = tokio::select! {
             changed = violations.changed() => changed,
             changed = changes.changed(), if violation.is_some() => changed,

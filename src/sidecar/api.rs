@@ -192,14 +192,13 @@ fn is_unknown_kind(response: &Response) -> bool {
 
 /// Classifies an error. The message omits the URL, which differs for each query.
 fn reason(error: Error) -> QueryError {
-    let is_rejection = match &error {
-        Error::Status { code: 400 | 404 | 405, .. } => true,
-        Error::Status { body, .. } => QueryError::from(tribune_types::Error::from_text(body)).is_rejection(),
-        _ => false,
-    };
     let message = error.to_string();
-    let message = message.split_once("\": ").map_or(message.as_str(), |(_, reason)| reason).to_owned();
-    if is_rejection { QueryError::Rejected(message) } else { QueryError::Failed(message) }
+    let text = message.split_once("\": ").map_or(message.as_str(), |(_, reason)| reason).to_owned();
+    match &error {
+        Error::Status { code: 400 | 404 | 405, .. } => QueryError::Rejected(text),
+        Error::Status { body, .. } => tribune_types::Error { text, ..tribune_types::Error::from_text(body) }.into(),
+        _ => QueryError::Failed(text),
+    }
 }
 
 /// `null` says as little as nothing.

@@ -4,6 +4,9 @@
 //! already has a configuration from before a restart of the agent, and a partial state would remove
 //! its listeners or filters. Later states never wait: a part with an unknown input stays as it is,
 //! so that a changed intention takes effect immediately.
+//!
+//! Intentions are the exception: once the servers deny the token that reads them, they are dropped.
+//! Otherwise the proxy would never see a later deny.
 
 use crate::budget::ChainBudget;
 use crate::compute::compute;
@@ -31,6 +34,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// the maximum backoff, so a query that failed while the local servers were down is retried in time.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// How long the servers must deny a query for intentions before its last result is dropped. A lagging server
+/// may briefly not know a valid token.
+const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// An answer that is still the same and comes sooner than this was not waited for.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);
 
@@ -57,17 +64,30 @@ pub trait Source: Send + Sync + 'static {
     }
 
     /// Receives the results and rejections that a running proxy currently uses, whenever they may have changed.
+    /// There are none while its token is revoked.
     fn record_inputs(&self, _inputs: &mut dyn Iterator<Item = (&Question, &Fact)>) {}
 }
 
-/// An answer that has come, or why none has.
-type Told = (Question, Result<Answer, QueryError>);
+/// What a query reports to its follower.
+enum Update {
+    /// A new result.
+    Result(Answer),
+    /// An error that leaves the last result in use.
+    Error(QueryError),
+    /// A denial that invalidates the last result.
+    Revoked(QueryError),
+}
+
+/// An update and its query.
+type Told = (Question, Update);
 
 /// A question that is kept open until this is dropped.
 struct Open {
     fact: Option<Fact>,
     /// There has been a result or a rejection, so the first state does not wait for this query.
     is_resolved: bool,
+    /// The denial that invalidated the last result, until there is a new one.
+    revocation: Option<String>,
     task: JoinHandle<()>,
 }
 
@@ -81,6 +101,7 @@ impl Drop for Open {
 pub struct Follower {
     state: watch::Receiver<Arc<ProxyState>>,
     kind: watch::Receiver<String>,
+    revocation: watch::Receiver<Option<String>>,
     task: JoinHandle<()>,
 }
 
@@ -95,8 +116,15 @@ impl Follower {
     pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(Question, Answer)>) -> Follower {
         let (publish, state) = watch::channel(Arc::default());
         let (publish_kind, kind) = watch::channel(String::new());
-        let task = tokio::spawn(follow(source, proxy.to_owned(), known, publish, publish_kind));
-        Follower { state, kind, task }
+        let (publish_revocation, revocation) = watch::channel(None);
+        let task = tokio::spawn(follow(source, proxy.to_owned(), known, publish, publish_kind, publish_revocation));
+        Follower { state, kind, revocation, task }
+    }
+
+    /// Returns the servers' error while the token may no longer read any of the proxy's intentions. It is cleared after
+    /// the state with the new intentions is published.
+    pub(crate) fn revocation(&self) -> watch::Receiver<Option<String>> {
+        self.revocation.clone()
     }
 
     /// Returns the kind of the proxy's registration. It is set before the state that belongs to it.
@@ -116,6 +144,7 @@ async fn follow(
     known: Vec<(Question, Answer)>,
     publish: watch::Sender<Arc<ProxyState>>,
     publish_kind: watch::Sender<String>,
+    publish_revocation: watch::Sender<Option<String>>,
 ) {
     let (tell, mut told) = mpsc::channel(WAITING);
     let given: BTreeMap<Question, Fact> =
@@ -154,13 +183,17 @@ async fn follow(
             remote_deadline = (is_local_known && !is_started)
                 .then(|| remote_deadline.unwrap_or_else(|| Instant::now() + REMOTE_TIMEOUT));
         }
+        let revocation = revocation(&open);
         if is_started {
-            let resolved = open.iter().filter(|(_, open)| open.is_resolved);
+            let resolved = open.iter().filter(|(_, open)| open.is_resolved && revocation.is_none());
             source.record_inputs(&mut resolved.filter_map(|(question, open)| Some((question, open.fact.as_ref()?))));
         }
         if let Some(state) = state.filter(|state| is_started && *state != *before) {
             publish_kind.send_replace(kind);
             publish.send_replace(Arc::new(state));
+        }
+        if *publish_revocation.borrow() != revocation {
+            publish_revocation.send_replace(revocation);
         }
         let received = match remote_deadline {
             Some(deadline) => timeout_at(deadline, told.recv()).await,
@@ -185,6 +218,12 @@ async fn follow(
     }
 }
 
+/// Returns the denial if the proxy has lost its last intentions. A terminating gateway may still have those of other services.
+fn revocation(open: &BTreeMap<Question, Open>) -> Option<String> {
+    let has_intentions = open.values().any(|open| matches!(open.fact, Some(Fact::Known(Answer::Intentions(_)))));
+    open.values().find_map(|open| open.revocation.clone()).filter(|_| !has_intentions)
+}
+
 /// Starts the queries that are not running yet.
 fn start(
     open: &mut BTreeMap<Question, Open>,
@@ -196,6 +235,7 @@ fn start(
         open.entry(question.clone()).or_insert_with(|| Open {
             fact: None,
             is_resolved: false,
+            revocation: None,
             task: begin(question.clone()),
         });
     }
@@ -203,13 +243,17 @@ fn start(
 
 /// The last answer stands until there is another one, whoever cannot be asked meanwhile. `failure` is what was said last: one agent that
 /// is away fails all questions.
-fn note(proxy: &str, question: &Question, open: &mut Open, answer: Result<Answer, QueryError>, failure: &mut String) {
-    match answer {
-        Ok(answer) => {
+fn note(proxy: &str, question: &Question, open: &mut Open, update: Update, failure: &mut String) {
+    match update {
+        Update::Result(answer) => {
             failure.clear();
-            (open.fact, open.is_resolved) = (Some(Fact::Known(answer)), true);
+            (open.fact, open.is_resolved, open.revocation) = (Some(Fact::Known(answer)), true, None);
         }
-        Err(error) => {
+        Update::Revoked(error) => {
+            tracing::error!(target: "proxy", proxy, ?question, %error, "the token may no longer read intentions");
+            (open.fact, open.revocation) = (Some(Fact::Refused), Some(error.to_string()));
+        }
+        Update::Error(error) => {
             open.is_resolved |= error.is_rejection();
             let error = error.to_string();
             if *failure != error {
@@ -222,20 +266,20 @@ fn note(proxy: &str, question: &Question, open: &mut Open, answer: Result<Answer
 }
 
 /// Asks one question again and again, and tells what is new: other answers, the first error in a row,
-/// and a rejection after failures.
+/// a rejection after failures, and a lasting denial of intentions.
 async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Sender<Told>) {
     let (mut seen, mut last, mut pause) = (Seen::new(), None, FIRST_PAUSE);
-    let mut last_error = None;
+    let (mut last_error, mut denied_since) = (None, None);
     loop {
         let begun = Instant::now();
         match source.ask(&question, &seen).await {
             Ok((answer, next)) => {
                 let is_same = next == seen && begun.elapsed() < SHORTEST_WAIT;
                 (seen, pause) = (next, FIRST_PAUSE);
-                last_error = None;
+                (last_error, denied_since) = (None, None);
                 if last.as_ref() != Some(&answer) {
                     last = Some(answer.clone());
-                    if tell.send((question.clone(), Ok(answer))).await.is_err() {
+                    if tell.send((question.clone(), Update::Result(answer))).await.is_err() {
                         return;
                     }
                 } else if is_same {
@@ -244,7 +288,19 @@ async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Se
             }
             Err(error) => {
                 let is_new = last_error.replace(error.is_rejection()) != Some(error.is_rejection());
-                if is_new && tell.send((question.clone(), Err(error))).await.is_err() {
+                let is_denied = error.is_denial() && matches!(last, Some(Answer::Intentions(_)));
+                if is_denied && denied_since.is_none() {
+                    (denied_since, pause) = (Some(Instant::now()), FIRST_PAUSE);
+                }
+                let update = if is_denied && denied_since.is_some_and(|since| since.elapsed() >= DENIAL_TIMEOUT) {
+                    last = None;
+                    Some(Update::Revoked(error))
+                } else {
+                    is_new.then_some(Update::Error(error))
+                };
+                if let Some(update) = update
+                    && tell.send((question.clone(), update)).await.is_err()
+                {
                     return;
                 }
                 // all agents of a machine come back at once, and so do not all who ask them

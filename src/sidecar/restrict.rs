@@ -50,13 +50,15 @@ pub fn socket_paths(proxy: &NodeService) -> impl Iterator<Item = &Path> {
     own.into_iter().chain(upstreams).filter(|path| !path.is_empty()).map(Path::new)
 }
 
-/// A part of its configuration that the built-in proxy rejects.
+/// A reason why the built-in proxy rejects its configuration or a part of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Violation {
     /// An Envoy extension with this name is required.
     RequiredExtension(String),
     /// The [`PathPolicy`] does not allow this socket or file.
     Path(PathBuf),
+    /// The servers deny the query for intentions with this error.
+    Revoked(String),
 }
 
 impl fmt::Display for Violation {
@@ -68,6 +70,9 @@ impl fmt::Display for Violation {
             ),
             Violation::Path(path) => {
                 write!(f, "a proxy inside the agent may not use {path:?}: it is not below connect.allowed_proxy_dirs")
+            }
+            Violation::Revoked(error) => {
+                write!(f, "the proxy's token may no longer read its intentions; give it a valid token: {error}")
             }
         }
     }

@@ -33,7 +33,8 @@ impl Sidecar {
     fn of(follower: Follower, id: &str, paths: Option<watch::Receiver<PathPolicy>>) -> Sidecar {
         let (publish, state) = watch::channel(Arc::default());
         let (report, violation) = watch::channel(None);
-        tokio::spawn(apply_restrictions(id.to_owned(), follower.state(), follower.kind(), paths, publish, report));
+        let (states, kind, revocation) = (follower.state(), follower.kind(), follower.revocation());
+        tokio::spawn(apply_restrictions(id.to_owned(), states, kind, revocation, paths, publish, report));
         let proxy = Proxy::start(id, state.clone(), rand::random());
         Sidecar { follower, proxy, state, violation }
     }
@@ -75,6 +76,7 @@ async fn apply_restrictions(
     proxy: String,
     mut states: watch::Receiver<Arc<ProxyState>>,
     kind: watch::Receiver<String>,
+    mut revocation: watch::Receiver<Option<String>>,
     mut paths: Option<watch::Receiver<PathPolicy>>,
     publish: watch::Sender<Arc<ProxyState>>,
     report: watch::Sender<Option<Violation>>,
@@ -91,11 +93,17 @@ async fn apply_restrictions(
         };
         tokio::select! {
             changed = states.changed() => if changed.is_err() { return },
+            changed = revocation.changed() => if changed.is_err() { return },
             () = policy_changed => {}
         }
+        // read before the state, so that the old intentions are not used again after a revocation
+        let revoked = revocation.borrow_and_update().clone().map(Violation::Revoked);
         let (full, kind) = (states.borrow_and_update().clone(), kind.borrow().clone());
         let policy = paths.as_mut().map(|paths| paths.borrow_and_update().clone());
-        let Restricted { state, fatal, skipped } = restrict(&full, &kind, policy.as_ref());
+        let Restricted { state, fatal, skipped } = match revoked {
+            Some(_) => Restricted { state: ProxyState::default(), fatal: revoked, skipped: BTreeSet::new() },
+            None => restrict(&full, &kind, policy.as_ref()),
+        };
         for error in skipped.difference(&logged) {
             tracing::error!(target: "proxy", proxy, %error, "skipping a socket or file");
         }

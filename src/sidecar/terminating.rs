@@ -25,7 +25,11 @@ pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) ->
     let (complete, rows) = (complete.ok()?, rows.ok()?);
     let mut state = State::new(before);
     for row in rows.iter().take(MOST) {
-        state.add(&row.service.name, behind(facts, row));
+        let parts = behind(facts, row);
+        // the previous listeners must not outlive the permission to read their intentions
+        if !matches!(facts.intentions(row.service.name.clone()), Err(Missing::Refused)) {
+            state.add(&row.service.name, parts);
+        }
     }
     state.add("", Ok(public(&places(&complete), &Accept::ByName, Protocol::Tcp)));
     Some(state.told(None, &complete))

@@ -121,3 +121,65 @@ fn sidecars_use_stored_certificates_while_servers_have_no_leader() {
     agent.restart_no_wait();
     reaches(&db, "db");
 }
+
+/// Returns the accessor and the secret of a new token for the service `db` and its sidecar.
+fn db_token(agent: &TestAgent) -> (String, String) {
+    agent.token(
+        r#"service_prefix "db" { policy = "write" } service_prefix "" { policy = "read" }
+           node_prefix "" { policy = "read" }"#,
+    )
+}
+
+#[test]
+fn sidecar_fails_closed_when_its_token_is_deleted() {
+    let mut cluster = cluster_with(1, |server| server.acl().hcl("connect { enabled = true }"));
+    let mut agent = cluster.client("c1").acl().hcl(RUN).start();
+    wait_until("the client in the catalog", || agent.health_of_node("c1") == "passing");
+    decide(&agent, "web", "db", "allow");
+    service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
+    let (db, port) = (format!("{}:5432", agent.address), parrot("db"));
+    let register = |agent: &TestAgent| {
+        let (accessor, secret) = db_token(agent);
+        service(agent, "db", port).register_as(agent, &secret);
+        reaches(&db, "db");
+        wait_cached(agent, &["Leaf(\"db\")"]);
+        wait_cached(agent, &["Leaf(\"web\")", "db-up"]);
+        wait_until("a healthy instance in the cache files", || {
+            let mut files = cache_files(agent).into_iter().map(|path| std::fs::read(path).unwrap_or_default());
+            files.all(|bytes| !String::from_utf8_lossy(&bytes).contains("critical"))
+        });
+        format!("/v1/acl/token/{accessor}")
+    };
+    let fails_closed = |agent: &TestAgent| {
+        wait_until("the reason in `tribune health`", || stdout(&agent.cli(&["health"])).contains("may no longer read"));
+        let port = &agent.get("/v1/agent/service/db-sidecar-proxy").json()["Port"];
+        wait_until("a closed port", || std::net::TcpStream::connect(format!("{}:{port}", agent.address)).is_err());
+        wait_until("the cache file to be removed", || cache_files(agent).len() == 1);
+    };
+    assert_eq!(agent.delete(&register(&agent)).status, 200);
+    fails_closed(&agent);
+
+    // a valid token brings it back; this one is deleted while the agent is stopped
+    let token = register(&agent);
+    agent.kill();
+    assert_eq!(cluster.servers[0].delete(&token).status, 200);
+    cluster.servers[0].kill();
+    agent.restart_no_wait();
+    reaches(&db, "db");
+    cluster.servers[0].restart_member();
+    fails_closed(&agent);
+    register(&agent);
+}
+
+#[test]
+fn connect_proxy_fails_closed_when_its_token_is_deleted() {
+    let agent = dev().acl().start();
+    let (accessor, secret) = db_token(&agent);
+    service(&agent, "db", parrot("db")).register(&agent);
+    let proxy = connect_proxy(&agent, &["-sidecar-for", "db", "-token", &secret]);
+    let port = &agent.get("/v1/agent/service/db-sidecar-proxy").json()["Port"];
+    let listens = || std::net::TcpStream::connect(format!("{}:{port}", agent.address)).is_ok();
+    wait_until("the listener", listens);
+    assert_eq!(agent.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
+    wait_until("a closed port", || proxy.log().contains("may no longer read") && !listens());
+}

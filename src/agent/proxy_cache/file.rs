@@ -127,10 +127,14 @@ impl CacheFile {
     }
 
     /// Replaces the contents. If that fails the file is removed, because its intentions may be out of date.
+    /// It is also removed if there are no inputs.
     pub(super) fn write(&self, owner: String, inputs: &Inputs) {
         let is_closed = self.is_closed.lock();
         if *is_closed {
             return;
+        }
+        if inputs.is_empty() {
+            return self.remove();
         }
         let body = Contents::encode(owner, inputs).and_then(|contents| msgpack::to_vec(&contents));
         let written = body

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::timeout;
 use tribune_mesh::proxy_state::ProxyState;
@@ -90,4 +91,55 @@ async fn unreachable_datacenter_delays_the_first_state_for_a_limited_time() {
     let (state, _) = first_state(&world, Box::new(|query, _| query.is_remote().then(unavailable))).await;
     let endpoints: Vec<usize> = state.clusters["db"].targets.iter().map(|target| target.endpoints.len()).collect();
     assert_eq!((state.listeners.len(), endpoints), (2, vec![1, 0]));
+}
+
+/// Denies the intentions of one service after the first result, until `is_restored` is set.
+struct Revoking {
+    world: World,
+    denied: Question,
+    is_read: AtomicBool,
+    is_restored: AtomicBool,
+}
+
+impl Source for Revoking {
+    fn ask<'a>(&'a self, query: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>> {
+        Box::pin(async move {
+            if *query == self.denied && self.is_read.swap(true, Relaxed) && !self.is_restored.load(Relaxed) {
+                return Err(QueryError::Denied("Permission denied".into()));
+            }
+            if !seen.is_empty() {
+                std::future::pending::<()>().await;
+            }
+            let result = self.world.answer(query).ok_or_else(|| QueryError::Rejected("not found".into()))?;
+            Ok((result, "1".to_owned()))
+        })
+    }
+}
+
+#[tokio::test]
+async fn terminating_gateway_drops_a_service_while_its_intentions_are_denied() {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).expect("a directory");
+    let read = |file: std::fs::DirEntry| std::fs::read(file.path()).expect("a file");
+    let mut worlds = files.flatten().map(|file| serde_json::from_slice::<World>(&read(file)).expect("a world"));
+    let is_terminating =
+        |world: &World| world.proxies.values().take(1).any(|proxy| proxy["Kind"] == "terminating-gateway");
+    let world = worlds.find(is_terminating).expect("a scenario");
+    let (full, queries) = first_state(&world, Box::new(|_, _| None)).await;
+    let mut services = queries.into_keys().filter_map(|query| match query {
+        Question::Intentions(service) => Some(service),
+        _ => None,
+    });
+    let service = services.find(|service| full.clusters.contains_key(service)).expect("a service");
+    let (proxy, denied) =
+        (world.proxies.keys().next().expect("a proxy").clone(), Question::Intentions(service.clone()));
+    let source = Arc::new(Revoking { world, denied, is_read: false.into(), is_restored: false.into() });
+    let follower = Follower::start(source.clone(), &proxy, Vec::new());
+    let mut states = follower.state();
+    let is_dropped = |state: &Arc<ProxyState>| {
+        !state.listeners.is_empty() && state.listeners.iter().all(|listener| listener.name != service)
+    };
+    timeout(Duration::from_secs(60), states.wait_for(is_dropped)).await.expect("dropped in time").expect("a follower");
+    source.is_restored.store(true, Relaxed);
+    let restored = states.wait_for(|state| *state == full);
+    timeout(Duration::from_secs(60), restored).await.expect("restored in time").expect("a follower");
 }

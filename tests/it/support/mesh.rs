@@ -96,6 +96,13 @@ impl Service {
         self
     }
 
+    /// Registers it with a token.
+    #[track_caller]
+    pub fn register_as(self, agent: &TestAgent, secret: &str) {
+        let response = agent.send_as(secret, "PUT", "/v1/agent/service/register", self.body.to_string());
+        assert_eq!(response.status, 200, "{}", response.text());
+    }
+
     /// Registers it.
     #[track_caller]
     pub fn register(self, agent: &TestAgent) {
