@@ -53,6 +53,13 @@ fn status_updates_fall_back_to_the_agent_token() {
         assert_eq!(response.status, status, "{field}: {}", response.text());
     }
 
+    // nor does it update the check of a service that the token may not read
+    let (_, denied) = agent.token(r#"node "node1" { policy = "write" } service "web" { policy = "deny" }"#);
+    let mut check = catalog_check(&agent, "up");
+    check["Output"] = json!("forged");
+    let body = json!({ "Node": "node1", "SkipNodeUpdate": true, "Check": check }).to_string();
+    assert_eq!(agent.send_as(&denied, "PUT", "/v1/catalog/register", body).status, 403);
+
     set_agent_token(&agent, &agent.token(r#"node "node1" { policy = "read" } service "web" { policy = "read" }"#).1);
     agent.put_ok("/v1/agent/check/fail/up", "");
     wait_until("an error in the log", || agent.log().contains("nor the agent token may update it"));

@@ -41,7 +41,8 @@ impl Owners<'_> {
         stored.map_or(Ok(()), |stored| self.stored(Resource::Service, &stored.service))
     }
 
-    /// Returns whether `check` changes only the status and output of a stored check, and the caller has `node:write`.
+    /// Returns whether `check` changes only the status and output of a stored check, and the caller has `node:write`
+    /// and `service:read`.
     ///
     /// An agent needs this once the token of a service is gone. `node:write` already decides the health of every instance on
     /// the node, because it may remove their checks and add failing node checks.
@@ -52,7 +53,8 @@ impl Owners<'_> {
                 let updated = HealthCheck { status, output, ..HealthCheck::clone(&stored) };
                 // `same_check` ignores these fields
                 let displayed = |row: &HealthCheck| (row.interval.clone(), row.timeout.clone(), row.exposed_port);
-                same_check(check, &updated)
+                self.who.allows(Resource::Service, Access::Read, &stored.service_name)
+                    && same_check(check, &updated)
                     && displayed(check) == displayed(&stored)
                     && (stored.kind.is_empty() || check.kind == stored.kind)
             })
