@@ -19,8 +19,61 @@ const CHANGE_LIMIT: (Duration, Duration) = (Duration::from_secs(10), Duration::f
 /// How long the other server has at least to take the leadership over.
 const SHORTEST_TRANSFER: Duration = Duration::from_secs(5);
 
+/// Returns whether more than half of `voters` are `selected`.
+pub(crate) fn is_majority(voters: &BTreeSet<Uuid>, selected: impl Fn(&Uuid) -> bool) -> bool {
+    voters.iter().filter(|id| selected(id)).count() > voters.len() / 2
+}
+
 impl Raft {
+    /// Returns whether the `selected` node IDs are a quorum. While the voters are changing, that
+    /// takes a majority of both the old and the new set (Raft paper, section 6).
+    pub fn is_quorum(&self, selected: impl Fn(&str) -> bool) -> bool {
+        self.metrics(|metrics| {
+            let sets = metrics.membership_config.get_joint_config();
+            !sets.is_empty() && sets.iter().all(|voters| is_majority(voters, |id| selected(&id.to_string())))
+        })
+    }
+
+    /// Returns whether a server votes, and is not in the middle of being promoted or removed.
+    pub fn is_full_voter(&self, id: &str) -> bool {
+        let Ok(id) = parse_id(id) else { return false };
+        self.metrics(|metrics| {
+            let sets = metrics.membership_config.get_joint_config();
+            !sets.is_empty() && sets.iter().all(|voters| voters.contains(&id))
+        })
+    }
+
+    /// Returns whether a server has responded to this leader within the time of an election.
+    pub fn responded_recently(&self, id: &str) -> bool {
+        self.peer_contacts().get(id).is_some_and(|silence| *silence < self.0.config.election_limit())
+    }
+
+    /// Waits briefly until a majority of the voters other than `removed` responds. Without one the
+    /// removal could not be committed, and would block every other write.
+    async fn require_quorum_without(&self, removed: Uuid) -> Result<(), Error> {
+        let deadline = Instant::now() + self.0.config.lease();
+        loop {
+            let voters: BTreeSet<Uuid> =
+                self.metrics(|metrics| metrics.membership_config.voter_ids().filter(|id| *id != removed).collect());
+            let responds = |id: &Uuid| *id == self.0.id || self.responded_recently(&id.to_string());
+            // openraft reports the other cases more precisely.
+            if voters.is_empty() || !self.is_leader() || is_majority(&voters, responds) {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(Error::new(format!(
+                    "failed to remove server {removed}: too few of the other voters respond to keep a quorum; remove the \
+                     failed servers first"
+                )));
+            }
+            tokio::time::sleep(CHANGE_LIMIT.1).await;
+        }
+    }
+
     /// Removes a server from the configuration.
+    ///
+    /// # Errors
+    /// The server is unknown, this server does not lead, or the remaining voters have no quorum.
     pub fn remove_peer<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let unknown = || Error::new(format!("id {id:?} was not found in the Raft configuration"));
@@ -32,7 +85,11 @@ impl Raft {
 
     /// Removes a server while the caller holds the lock for configuration changes.
     pub(crate) async fn remove_locked(&self, changing: &MutexGuard<'_, ()>, peer: &Peer) -> Result<(), Error> {
-        let ids = BTreeSet::from([parse_id(&peer.id)?]);
+        let id = parse_id(&peer.id)?;
+        if peer.voter {
+            self.require_quorum_without(id).await?;
+        }
+        let ids = BTreeSet::from([id]);
         let change = if peer.voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
         self.change_locked(changing, change).await?;
         self.0.peers.remove(&peer.id);

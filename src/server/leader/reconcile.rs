@@ -120,12 +120,17 @@ async fn look_at(server: &Server, member: &Member) -> bool {
     logged(&member.name, result)
 }
 
-/// Removes a node that gossip has forgotten, a server also from raft.
+/// Removes a node that gossip has forgotten, a server also from raft. Returns false if that has to
+/// be tried again.
 async fn reap(server: &Server, node: &str) -> bool {
     let state = server.store().snapshot();
     let Some(row) = state.node_by_name(node) else { return true };
     if row.id == server.config().node_id {
         return true;
+    }
+    // It is this leader that is cut off from gossip, for example after a start without join addresses.
+    if server.raft().responded_recently(&row.id) {
+        return false;
     }
     let (_, found) = state.node_services(&mut WatchSet::none(), node);
     let serves = found.is_some_and(|(_, services)| services.iter().any(|service| service.id == CONSUL_SERVICE));
