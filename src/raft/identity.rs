@@ -14,6 +14,7 @@ use super::Raft;
 use super::archive::Sum;
 use super::codec::{self, Request, Response};
 use super::engine::{LogId, Membership, StoredMembership, Vote};
+use super::start::HEARTBEAT;
 use bytes::BufMut;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteResponse;
@@ -126,13 +127,21 @@ struct State {
     /// The ID that the leader of an upgraded cluster has sent, until it is stored.
     offered: Option<Uuid>,
     logged: BTreeMap<LogTopic, Instant>,
+    /// When a cluster last addressed this empty server, or its predecessor, as a member.
+    addressed_at: Option<Instant>,
 }
 
 impl LocalIdentity {
     /// Creates it from the stored identity and the last entry of the log.
     pub fn new(server: Uuid, identity: Identity, last: Option<LogId>) -> LocalIdentity {
-        let state =
-            State { identity, nonce: tribune_env::uuid(), reservation: None, offered: None, logged: BTreeMap::new() };
+        let state = State {
+            identity,
+            nonce: tribune_env::uuid(),
+            reservation: None,
+            offered: None,
+            logged: BTreeMap::new(),
+            addressed_at: None,
+        };
         LocalIdentity {
             server,
             state: Mutex::new(state),
@@ -216,6 +225,23 @@ impl Raft {
     /// but no cluster ID cannot be one of its members from before an upgrade.
     pub fn has_cluster_id_since_bootstrap(&self) -> bool {
         self.0.local.get().cluster.is_some_and(|cluster| cluster.get_version() != Some(Version::Custom))
+    }
+
+    /// Records that another server has tried to reach a member of its cluster at this address.
+    pub fn note_addressed_as_member(&self) {
+        self.0.local.state.lock().addressed_at = Some(Instant::now());
+    }
+
+    /// Returns the time within which a running cluster contacts each of its servers, even if it has
+    /// just lost its leader.
+    pub fn contact_interval(&self) -> Duration {
+        self.0.config.election_limit() + 2 * HEARTBEAT
+    }
+
+    /// Returns whether a cluster has addressed this server as a member within the last
+    /// [`Raft::contact_interval`]. An empty server must not bootstrap then: it has lost its disk.
+    pub fn is_addressed_as_member(&self) -> bool {
+        self.0.local.state.lock().addressed_at.is_some_and(|at| at.elapsed() < self.contact_interval())
     }
 
     /// Returns whether this server has an entry or a snapshot. Until then it holds no data, and
@@ -337,7 +363,10 @@ impl Raft {
         let fence = match (stamp, claim) {
             (None, Claim::Leader { vote, committed }) => Fence { term: vote.leader_id.term, last: committed },
             (None, Claim::Candidate { last, .. }) if last.is_some_and(|last| last.index == 0) => Fence::default(),
-            _ => return Err(Response::Empty { nonce }),
+            _ => {
+                self.note_addressed_as_member();
+                return Err(Response::Empty { nonce });
+            }
         };
         let identity = Identity { fence: Some(fence), ..Identity::default() };
         self.store_identity(lock, identity).await.map_err(|error| Response::Failed(error.to_string()))

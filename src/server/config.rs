@@ -2,7 +2,7 @@
 
 use crate::ca::{AutoConfig, CaSettings};
 use crate::port::limits::RequestLimits;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -186,6 +186,14 @@ impl ServerConfig {
             auto_config: None,
             tls: Arc::new(Configurator::plain()),
         }
+    }
+
+    /// Returns whether an empty server with `bootstrap` first looks for an existing cluster. One that
+    /// has nothing to join and that no other machine can reach starts without that delay.
+    pub(super) fn looks_for_cluster(&self) -> bool {
+        let ip = self.address.ip();
+        let is_local = self.dev || ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST;
+        self.bootstrap && (self.has_join_addresses || !is_local)
     }
 
     /// Certificates of the own authority open the server port.

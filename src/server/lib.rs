@@ -191,7 +191,7 @@ impl Server {
             if server.config().bootstrap_expect > 0 && !server.config().bootstrap {
                 server.spawn(bootstrap::expect(server.clone()));
             }
-            if server.config().bootstrap && server.config().has_join_addresses {
+            if server.config().looks_for_cluster() {
                 server.spawn(bootstrap::unless_cluster_exists(server.clone()));
             }
             if server.config().trusts_own_authority() {
@@ -334,7 +334,7 @@ fn raft_config(config: &ServerConfig) -> RaftConfig {
         multiplier: config.raft_multiplier,
         dev: config.dev,
         snapshots: config.snapshots,
-        bootstrap: config.bootstrap && !config.has_join_addresses,
+        bootstrap: config.bootstrap && !config.looks_for_cluster(),
     }
 }
 

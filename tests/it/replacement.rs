@@ -85,6 +85,34 @@ fn a_wiped_server_that_expects_only_itself_joins_under_its_old_node_id() {
 }
 
 #[test]
+fn a_wiped_bootstrap_server_without_join_addresses_waits_for_its_cluster() {
+    let mut cluster = cluster_bootstrapped_with("-bootstrap");
+    let id = cluster_id(&cluster.servers[0]);
+    cluster.servers[0].write_config("join.hcl", "");
+    wipe(&mut cluster.servers[0], true);
+    // The wait of an empty server scales with this, which leaves a margin on a loaded machine.
+    cluster.servers[0].write_config("timing.hcl", "performance { raft_multiplier = 5 }");
+    cluster.servers[0].restart_member();
+    assert_recovered(&cluster, &id);
+}
+
+#[test]
+fn three_new_servers_that_meet_each_other_first_join_the_existing_cluster() {
+    let mut cluster = cluster(3);
+    write_key(&cluster);
+    let id = cluster_id(&cluster.servers[0]);
+    // This address accepts connections and never responds, so the old servers are reached late.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let new = ["s4", "s5", "s6"].map(member);
+    let mut addresses: Vec<String> = new.iter().map(|builder| builder.planned_address().to_owned()).collect();
+    addresses.push(silent.local_addr().expect("its address").to_string());
+    addresses.extend(cluster.addresses());
+    cluster.servers.extend(new.map(|builder| builder.server_of(3).retry_join(&addresses).no_wait().start()));
+    cluster.wait_voters(6);
+    assert_recovered(&cluster, &id);
+}
+
+#[test]
 fn a_wiped_server_that_bootstraps_alone_stays_apart_from_its_old_cluster() {
     let mut cluster = cluster_bootstrapped_with("-bootstrap");
     let id = cluster_id(&cluster.servers[0]);

@@ -34,6 +34,7 @@ use snapshot::Record;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use stream::Streams;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -80,6 +81,8 @@ struct Shared {
     figures: Figures,
     /// Changes of the keyring run one after the other.
     key_operations: tokio::sync::RwLock<()>,
+    /// A call of [`Pool::join`] has tried all its addresses.
+    tried_joining: AtomicBool,
     tasks: Mutex<Tasks>,
 }
 
@@ -181,8 +184,14 @@ impl Pool {
                 }
             })
             .await?;
+            self.shared.tried_joining.store(true, Ordering::Release);
             if joined == 0 && !errors.is_empty() { Err(Error::new(join::list(&errors))) } else { Ok(joined) }
         })
+    }
+
+    /// Returns whether a call of [`Pool::join`] has tried all its addresses, successfully or not.
+    pub fn has_tried_joining(&self) -> bool {
+        self.shared.tried_joining.load(Ordering::Acquire)
     }
 
     /// Serves a connection that came another way than to the sockets of the pool, until it ends. Who is at its other end has

@@ -74,6 +74,7 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         positions: parking_lot::RwLock::default(),
         figures: Figures::default(),
         key_operations: tokio::sync::RwLock::default(),
+        tried_joining: false.into(),
         tasks: parking_lot::Mutex::default(),
         config,
     });

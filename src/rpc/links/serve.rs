@@ -52,7 +52,10 @@ async fn hello(stream: &mut AnyStream, service: &dyn Service) -> io::Result<Opti
     let status = match (&hello, &raft) {
         (None, _) => Status::UnknownVersion,
         (_, None) => Status::NotReady,
-        (Some(hello), _) if hello.wanted != own => Status::SomebodyElse,
+        (Some(hello), Some(raft)) if hello.wanted != own => {
+            raft.note_addressed_as_member();
+            Status::SomebodyElse
+        }
         _ => Status::Welcome,
     };
     welcome(stream, status, &own).await?;

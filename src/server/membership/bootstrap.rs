@@ -29,6 +29,9 @@ const REMIND: Duration = Duration::from_secs(30);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it waits for further servers after it has found some, all of them alive and empty.
 const DISCOVERY_SETTLE_TIME: Duration = Duration::from_secs(3);
+/// How long an empty server waits for the agent to try all its join addresses. The limit applies if
+/// several are unreachable, or if only the gossip snapshot lists members.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which it queries the servers that it has found.
 const DISCOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -78,6 +81,8 @@ pub(crate) async fn expect(server: Server) {
 /// The wait is bounded because nothing distinguishes the very first start from a replaced disk
 /// while the others are unreachable. If the old cluster appears later, cluster IDs keep the two
 /// apart. A server that is alive in gossip must respond, however long that takes.
+///
+/// A server without join addresses can only wait to be contacted by its old cluster.
 pub(crate) async fn unless_cluster_exists(server: Server) {
     if server.raft().has_state().await {
         return;
@@ -119,7 +124,9 @@ pub(crate) async fn unless_cluster_exists(server: Server) {
         let settled = !alive.is_empty()
             && first_contact.get_or_insert_with(Instant::now).elapsed() >= DISCOVERY_SETTLE_TIME
             && missing.is_empty();
-        if all_empty && (settled || started.elapsed() >= DISCOVERY_TIMEOUT) {
+        let limit = if config.has_join_addresses { DISCOVERY_TIMEOUT } else { server.raft().contact_interval() };
+        let remaining = limit.saturating_sub(started.elapsed());
+        if all_empty && (settled || remaining.is_zero()) && !may_find_cluster(&server, &alive) {
             // Listing the others reserves them, in case one of them also has `bootstrap`.
             let mut peers: Vec<Peer> = alive.iter().filter_map(|member| peer(member, false)).collect();
             peers.push(Peer { id: config.node_id.clone(), address: config.address.to_string(), voter: true });
@@ -128,8 +135,24 @@ pub(crate) async fn unless_cluster_exists(server: Server) {
                 Err(error) => tracing::warn!(target: "agent.server", %error, "Failed to bootstrap cluster"),
             }
         }
-        sleep_or_change(&mut changes, if all_empty { DISCOVERY_POLL_INTERVAL } else { AGAIN }).await;
+        let interval = if all_empty { DISCOVERY_POLL_INTERVAL } else { AGAIN };
+        sleep_or_change(&mut changes, if remaining.is_zero() { interval } else { interval.min(remaining) }).await;
     }
+}
+
+/// Returns whether a cluster may still turn up, although the `queried` servers are all empty: the
+/// agent has further addresses to join, another server has appeared since, or a cluster is trying
+/// to reach this one.
+fn may_find_cluster(server: &Server, queried: &[Arc<Member>]) -> bool {
+    let config = server.config();
+    let joining = config.has_join_addresses
+        && server.gossip().lan.as_ref().is_some_and(|pool| !pool.has_tried_joining())
+        && server.inner.started.elapsed() < JOIN_TIMEOUT;
+    let is_new = |member: &Arc<Member>| {
+        let is_other_server = member.server.is_some() && !member.id.is_empty() && member.id != config.node_id;
+        is_other_server && member.status.is_here() && !queried.iter().any(|known| known.id == member.id)
+    };
+    joining || server.raft().is_addressed_as_member() || server.members().list().iter().any(is_new)
 }
 
 /// Returns the addresses in a server's Raft configuration; none if it belongs to no cluster.
@@ -201,6 +224,9 @@ async fn round(server: &Server, waited: Duration) -> Round {
     let turn = voters.iter().filter(|member| member.id < config.node_id).count() as u32;
     if waited < TURN * turn {
         return Round::Later(TURN * turn - waited);
+    }
+    if may_find_cluster(server, &servers) {
+        return Round::Later(DISCOVERY_POLL_INTERVAL);
     }
     form(server, &servers).await
 }
