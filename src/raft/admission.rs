@@ -16,6 +16,7 @@
 use super::codec::{Request, Response};
 use super::engine::{LogId, ServerNode, term_of};
 use super::identity::{Fence, Identity, LogTopic, RESERVATION_TTL, derive_cluster_id, display_id};
+use super::membership::is_majority;
 use super::peers::Fault;
 use super::{LEADERSHIP_LOST, Metrics, Peer, Raft, parse_id, write_error};
 use futures::future::{BoxFuture, join_all, try_join_all};
@@ -252,16 +253,24 @@ impl Raft {
         })
     }
 
-    /// Admits empty voters without a leader, if no committed entry can be lost by it. That holds if
-    /// this server is in every quorum, or if no voter has an entry from after the bootstrap or the
-    /// recovery with `peers.json`. Returns whether it did.
+    /// Returns whether the voters outside `empty` cannot form a quorum, although every quorum
+    /// includes one of them. Nothing can be committed then, and nothing committed has been lost.
+    fn is_blocked_but_intact(&self, empty: &[&str]) -> bool {
+        let is_empty = |id: &Uuid| empty.contains(&id.to_string().as_str());
+        let intact = self.metrics(|metrics| {
+            metrics.membership_config.get_joint_config().iter().all(|voters| !is_majority(voters, is_empty))
+        });
+        intact && !self.is_quorum(|id| !empty.contains(&id))
+    }
+
+    /// Admits empty voters without a leader, if no committed entry can be lost by it. That requires
+    /// the newest log of all voters, and either that [`Raft::is_blocked_but_intact`] holds or that
+    /// nothing was written since the bootstrap or the recovery with `peers.json`. Returns whether
+    /// it did.
     pub(crate) async fn admit_without_leader(&self) -> Result<bool> {
         let identity = self.0.local.get();
         let Some(last) = self.0.log.last().filter(|_| !self.0.local.is_behind_fence()) else { return Ok(false) };
         let indispensable = self.is_in_every_quorum();
-        if !indispensable && last.index > 0 && identity.recovered_at != Some(last) {
-            return Ok(false);
-        }
         let voters: Vec<Peer> = self.other_peers().into_iter().filter(|peer| peer.voter).collect();
         let responses = try_join_all(voters.iter().map(|peer| self.control(peer, Request::Probe))).await?;
         let (mut empty, mut term) = (Vec::new(), self.term());
@@ -279,6 +288,11 @@ impl Raft {
                 None if last.index == 0 => {}
                 _ => return Ok(false),
             }
+        }
+        let unwritten = last.index == 0 || identity.recovered_at == Some(last);
+        let ids: Vec<&str> = empty.iter().map(|(peer, _)| peer.id.as_str()).collect();
+        if !unwritten && !self.is_blocked_but_intact(&ids) {
+            return Ok(false);
         }
         // The fence must not name an entry that a crash could take from this server.
         self.0.log.clone().synced().await?;

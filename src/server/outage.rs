@@ -84,7 +84,8 @@ impl Server {
             let (_, peers) = self.raft().configuration();
             let mut servers = join_all(peers.iter().map(|peer| self.probe_peer(peer))).await;
             servers.sort_by(|a, b| a.name().cmp(b.name()));
-            require_outage(&servers)?;
+            let is_available = |id: &str| servers.iter().any(|server| server.id == id && server.has_log());
+            require_outage(&servers, self.raft().is_quorum(is_available))?;
             choose(&mut servers, survivors, &self.config().node_id)?;
             let chosen = servers.iter().filter(|server| server.survives);
             let peers: Vec<Peer> = chosen
@@ -146,8 +147,8 @@ impl Server {
 }
 
 /// Rejects a recovery of a cluster that works or is about to.
-fn require_outage(servers: &[PlannedServer]) -> Result<()> {
-    // A leader that has lost its quorum still sends heartbeats, so its own report overrides those of its followers.
+fn require_outage(servers: &[PlannedServer], has_quorum: bool) -> Result<()> {
+    // A leader that has lost its quorum still sends heartbeats at times, so its own report overrides those of its followers.
     let deposed = |leader: &str| {
         servers.iter().any(|server| server.address == leader && server.reachable && server.leader.is_empty())
     };
@@ -161,7 +162,7 @@ fn require_outage(servers: &[PlannedServer]) -> Result<()> {
     }
     let voters = servers.iter().filter(|server| server.voter);
     let (total, available) = (voters.clone().count(), voters.filter(|server| server.has_log()).count());
-    if available > total / 2 {
+    if has_quorum {
         let message = format!("{available} of {total} voters are reachable, which is a quorum; wait for the election");
         return Err(Error::with_status(CONFLICT, message));
     }
@@ -238,13 +239,13 @@ mod tests {
 
     #[test]
     fn recovery_requires_a_lost_quorum() {
-        assert!(require_outage(&servers(&[Some(9), Some(9), None])).unwrap_err().text.contains("quorum"));
+        assert!(require_outage(&servers(&[Some(9), Some(9), None]), true).unwrap_err().text.contains("quorum"));
         let mut wiped = servers(&[Some(9), Some(0), None]);
-        require_outage(&wiped).unwrap();
+        require_outage(&wiped, false).unwrap();
         wiped[1].leader = "127.0.0.3:8300".into();
-        assert!(require_outage(&wiped).unwrap_err().text.contains("has a leader"));
+        assert!(require_outage(&wiped, false).unwrap_err().text.contains("has a leader"));
         wiped[0].address = wiped[1].leader.clone();
-        require_outage(&wiped).expect("the leader itself reports that it has no quorum");
+        require_outage(&wiped, false).expect("the leader itself reports that it has no quorum");
     }
 
     #[test]

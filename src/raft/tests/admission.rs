@@ -286,3 +286,38 @@ async fn snapshots_without_a_log_prevent_the_start() {
     let error = Raft::start(config(1, Some(dir.path())), Arc::new(Store::new())).await.err().expect("no start");
     assert!(error.to_string().contains("has lost its vote"), "{error}");
 }
+
+#[tokio::test]
+async fn a_voter_that_is_wiped_during_a_promotion_is_admitted_again() {
+    let mut cluster = Cluster::with_key(3).await;
+    let leader = cluster.leader(&[]).await;
+    let (learner, voter) = ((leader + 1) % 3, (leader + 2) % 3);
+    let raft = cluster.members[leader].raft.clone();
+    let Peer { id, address, .. } = peer(learner as u128 + 1);
+    raft.remove_peer(&id).await.unwrap();
+    raft.add_peer(&id, &address, false).await.unwrap();
+    cluster.write(leader, "b", "2").await;
+    // Without this voter the old set of two has no majority, so the promotion stays unfinished.
+    cluster.switch.isolated.lock().insert(cluster.id(voter));
+    let promotion = tokio::spawn(async move { raft.add_peer(&id, &address, true).await });
+    until("a joint configuration", || cluster.suffrage(leader, learner) == Some(true)).await;
+    let (raft, wiped) = (&cluster.members[leader].raft, cluster.id(voter));
+    assert!(!raft.is_full_voter(&cluster.id(learner)) && !raft.is_quorum(|id| id != wiped));
+    promotion.abort();
+    cluster.restart(voter, wipe).await;
+    cluster.switch.isolated.lock().clear();
+    cluster.everywhere("b", "2").await;
+}
+
+#[tokio::test]
+async fn a_voter_that_the_quorum_needs_is_not_removed() {
+    let cluster = Cluster::with_key(3).await;
+    let leader = cluster.leader(&[]).await;
+    let (failed, needed) = (cluster.id((leader + 1) % 3), cluster.id((leader + 2) % 3));
+    let raft = &cluster.members[leader].raft;
+    cluster.switch.isolated.lock().insert(failed.clone());
+    until("a silent follower", || !raft.responded_recently(&failed)).await;
+    let error = raft.remove_peer(&needed).await.unwrap_err();
+    assert!(error.text.contains("to keep a quorum"), "{error}");
+    raft.remove_peer(&failed).await.unwrap();
+}
