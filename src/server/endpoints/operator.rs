@@ -132,7 +132,7 @@ impl Endpoint for OperatorAutopilotState {
             server.permit_operator(args.token(), Access::Read).await?;
             let state = server.store().snapshot();
             let meta = |health: &ServerHealth| state.node_by_name(&health.name).and_then(|node| node.meta.clone());
-            Ok(AutopilotState::of(&server.inner.health.current(), meta))
+            Ok(AutopilotState::of(&server.inner.health.revised(server.raft()), meta))
         })
     }
 }
@@ -162,7 +162,7 @@ impl Endpoint for OperatorServerHealth {
     fn serve(server: &Server, args: DcRequest) -> BoxFuture<'_, Result<ClusterHealth>> {
         Box::pin(async move {
             server.permit_operator(args.token(), Access::Read).await?;
-            Ok(server.inner.health.current())
+            Ok(server.inner.health.revised(server.raft()))
         })
     }
 }

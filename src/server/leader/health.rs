@@ -8,7 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use tokio::sync::Notify;
 use tribune_gossip::MemberStatus;
-use tribune_raft::Peer;
+use tribune_raft::{Peer, Raft};
 use tribune_rpc::method::StatusRaftStats;
 use tribune_telemetry::metrics::Gauge;
 use tribune_types::cluster::{Empty, RaftStats};
@@ -56,6 +56,18 @@ impl Health {
     /// The last health.
     pub(crate) fn current(&self) -> ClusterHealth {
         self.current.read().clone()
+    }
+
+    /// Returns the last health, corrected by what Raft has learned since. Operators use the failure
+    /// tolerance to decide whether they may stop a server, so it must not count one that was just
+    /// found empty or demoted.
+    pub(crate) fn revised(&self, raft: &Raft) -> ClusterHealth {
+        let mut servers = self.current().servers;
+        for server in &mut servers {
+            let demoted = server.voter && !raft.is_full_voter(&server.id);
+            server.healthy &= !demoted && !raft.is_excluded(&server.id);
+        }
+        summarize(servers)
     }
 
     /// This server begins to lead.
