@@ -55,6 +55,8 @@ impl ClusterSize {
         // An even voter adds no fault tolerance, so it is a replacement unless `bootstrap_expect` asks for it.
         let odd_voters = self.voters.saturating_sub(1) | 1;
         let observed = match self.stored {
+            // More voters than expected may be replacements that an older leader has not cleaned up.
+            0 if self.expect > 0 => odd_voters.min(self.expect),
             0 => odd_voters,
             // Rounding up keeps a target of five while one of the five is being replaced.
             stored => stored.min(self.voters | 1),
@@ -335,7 +337,8 @@ mod tests {
             ("even size on purpose", 0, 4, 4, 0, 4, 4),
             ("even size with a replacement", 4, 5, 4, 0, 4, 4),
             ("upgraded during a replacement", 0, 4, 3, 0, 3, 3),
-            ("upgraded after growth", 0, 5, 3, 0, 5, 5),
+            ("upgraded by adding new servers first", 0, 6, 3, 0, 3, 3),
+            ("upgraded after growth", 0, 5, 3, 300, 5, 5),
             ("single server", 0, 1, 0, 900, 3, 0),
             ("bootstrap, servers still joining", 0, 3, 0, 5, 3, 0),
             ("bootstrap, replacement while forming", 0, 4, 0, 5, 3, 0),
