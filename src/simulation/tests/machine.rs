@@ -2,6 +2,7 @@
 
 use crate::history::History;
 use crate::{platform, workload};
+use rand::seq::SliceRandom;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -35,6 +36,8 @@ pub enum Bootstrap {
     Never,
     /// `bootstrap = true`, which `bootstrap_expect = 1` also means.
     Alone,
+    /// `bootstrap = true` and no `retry_join`: the other servers join this one.
+    AloneWithoutJoin,
     /// `bootstrap_expect` with this number.
     Expect(u32),
 }
@@ -120,7 +123,7 @@ impl Machine {
             }
         };
         tokio::select! {
-            _ = async { tokio::join!(clients, self.retry_join(&pool), self.observe(&server)) } => {}
+            _ = async { tokio::join!(clients, self.retry_join(&server, &pool), self.observe(&server)) } => {}
             () = self.serve_commands(&server, &pool) => {}
             reason = server.raft().failure() => panic!("s{} stopped: {reason}", self.number),
         }
@@ -132,7 +135,7 @@ impl Machine {
     fn pool_config(&self) -> PoolConfig {
         let bootstrap = match self.bootstrap {
             Bootstrap::Never => None,
-            Bootstrap::Alone => Some(("bootstrap", "1".to_owned())),
+            Bootstrap::Alone | Bootstrap::AloneWithoutJoin => Some(("bootstrap", "1".to_owned())),
             Bootstrap::Expect(servers) => Some(("expect", servers.to_string())),
         };
         let tags = [
@@ -155,10 +158,10 @@ impl Machine {
         let mut config = ServerConfig::new(DATACENTER, name(self.number), self.node_id.borrow().clone(), rpc_address);
         match self.bootstrap {
             Bootstrap::Never => {}
-            Bootstrap::Alone => config.bootstrap = true,
+            Bootstrap::Alone | Bootstrap::AloneWithoutJoin => config.bootstrap = true,
             Bootstrap::Expect(servers) => config.bootstrap_expect = servers,
         }
-        config.has_join_addresses = true;
+        config.has_join_addresses = self.has_join_addresses();
         config.memory = self.disk.borrow().clone();
         config.snapshots = self.snapshots;
         config.raft_multiplier = 1;
@@ -178,20 +181,23 @@ impl Machine {
 
     /// Joins the configured machines until gossip has heard of each. This stands in for the
     /// agent's `retry_join` and its gossip snapshot.
-    async fn retry_join(&self, pool: &Pool) {
-        loop {
-            let configured = self.shared.join.borrow().clone();
-            let unknown = configured.into_iter().filter(|machine| pool.member(&name(*machine)).is_none());
-            let addresses: Vec<[String; 1]> =
-                unknown.map(|machine| [SocketAddr::new(address(machine), GOSSIP_PORT).to_string()]).collect();
-            if addresses.is_empty() {
-                return;
-            }
-            for address in &addresses {
-                let _ = pool.join(address).await;
-            }
-            sleep(RETRY_JOIN_INTERVAL).await;
+    async fn retry_join(&self, server: &Server, pool: &Pool) {
+        if !self.has_join_addresses() && !server.raft().has_state().await {
+            return;
         }
+        let mut machines = self.shared.join.borrow().clone();
+        while !machines.is_empty() {
+            machines.shuffle(&mut tribune_env::rng());
+            let gossip_address = |machine: &usize| SocketAddr::new(address(*machine), GOSSIP_PORT).to_string();
+            let _ = pool.join(&machines.iter().map(gossip_address).collect::<Vec<_>>()).await;
+            sleep(RETRY_JOIN_INTERVAL).await;
+            machines = self.shared.join.borrow().clone();
+            machines.retain(|machine| pool.member(&name(*machine)).is_none());
+        }
+    }
+
+    fn has_join_addresses(&self) -> bool {
+        self.bootstrap != Bootstrap::AloneWithoutJoin
     }
 
     /// Publishes the server's [`Status`] and checks the invariants that need no client.

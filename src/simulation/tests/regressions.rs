@@ -30,6 +30,16 @@ fn a_server_is_promoted_although_the_leaders_clock_goes_back() {
 }
 
 #[test]
+fn a_wiped_bootstrap_server_without_join_addresses_rejoins() {
+    for keep_node_id in [true, false] {
+        let mut cluster = cluster(&[Bootstrap::AloneWithoutJoin, Bootstrap::Never, Bootstrap::Never]);
+        cluster.crash(0, false);
+        cluster.wipe(0, keep_node_id);
+        cluster.heal();
+    }
+}
+
+#[test]
 fn a_leader_without_a_quorum_releases_its_last_follower() {
     let mut cluster = cluster(&[Bootstrap::Expect(5); 5]);
     let leader = cluster.leader().expect("a healed cluster has a leader");

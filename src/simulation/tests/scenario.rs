@@ -19,6 +19,7 @@ pub const EXPECTED_EVENTS: &[&str] = &[
     "acquired lock",
     "replica comparison",
     "action: add",
+    "action: add three",
     "action: rebuild",
     "action: rebuild the bootstrap server",
     "action: replace all",
@@ -76,7 +77,7 @@ impl Scenario {
         let bootstrap = if expects { Bootstrap::Expect(size) } else { Bootstrap::Never };
         let mut settings = vec![bootstrap; size as usize];
         if !expects {
-            settings[0] = Bootstrap::Alone;
+            settings[0] = choose(&[Bootstrap::Alone, Bootstrap::Alone, Bootstrap::AloneWithoutJoin]);
         }
         settings.shuffle(&mut rng());
         let mut scenario = Scenario { cluster, bootstrap };
@@ -115,7 +116,7 @@ impl Scenario {
     /// Performs one operator action on a healed cluster, usually with faults during its course.
     fn act(&mut self) {
         let size = self.cluster.members().len();
-        match rng().random_range(0..22) {
+        match rng().random_range(0..24) {
             0..4 if size > 1 => return self.rebuild(),
             4..8 if size > 1 => self.replace(),
             8 if size == 3 => return self.replace_all(),
@@ -127,6 +128,8 @@ impl Scenario {
                 self.cluster.send(self.any_member(), Command::TransferLeader);
             }
             16..19 if size > 1 => return self.lose_minority(),
+            19 if size == 3 => return self.add_three_then_terminate_three(),
+            20 if size == 3 => return self.rebuild_two_in_a_row(),
             _ => self.inject_faults(),
         }
         self.inject_faults();
@@ -178,7 +181,8 @@ impl Scenario {
         let mut bootstraps = false;
         for victim in self.minority() {
             let keep_node_id = rng().random();
-            let alone = self.cluster.machine(victim).bootstrap == Bootstrap::Alone;
+            let alone =
+                matches!(self.cluster.machine(victim).bootstrap, Bootstrap::Alone | Bootstrap::AloneWithoutJoin);
             let event = if alone { "action: rebuild the bootstrap server" } else { "action: rebuild" };
             self.log(event, (victim, keep_node_id));
             self.cluster.crash(victim, rng().random());
@@ -191,6 +195,39 @@ impl Scenario {
         // cluster it then creates is harmless to the old one, but its clients would see no data.
         if !bootstraps {
             self.inject_faults();
+        }
+    }
+
+    /// Rebuilds a second server before the first one votes again.
+    fn rebuild_two_in_a_row(&mut self) {
+        let mut members = self.cluster.members();
+        members.shuffle(&mut rng());
+        self.log("action: rebuild two in a row", &members[..2]);
+        for &victim in &members[..2] {
+            self.cluster.crash(victim, rng().random());
+            self.cluster.wipe(victim, true);
+            self.cluster.restart_crashed();
+            self.cluster.expect("the rebuilt server to be admitted", |cluster| {
+                cluster.machine(victim).status.borrow().as_ref().is_some_and(|status| status.applied > 0)
+            });
+            self.cluster.run_for(millis(500..4000));
+        }
+    }
+
+    /// Starts three new servers at once, which must not form a cluster of their own.
+    fn add_three_then_terminate_three(&mut self) {
+        let old = self.cluster.members();
+        if self.bootstrap == Bootstrap::Never {
+            // Until its size has settled, a young cluster takes further servers for growth.
+            self.cluster.run_for(Duration::from_secs(17));
+        }
+        self.log("action: add three", &old);
+        for _ in 0..3 {
+            self.cluster.add(self.bootstrap);
+        }
+        for victim in old {
+            self.heal();
+            self.terminate(victim);
         }
     }
 
