@@ -17,8 +17,9 @@ const TICKS_PER_POLL: usize = 5;
 /// Upper bound of the network delay when no fault increases it.
 const NORMAL_LATENCY: Duration = Duration::from_millis(30);
 /// Time within which the cluster must heal after the last fault. It is below `dead_server_timeout`,
-/// so a replaced server that autopilot merely times out counts as a failure.
-const HEAL_TIMEOUT: Duration = Duration::from_secs(150);
+/// so a replaced server that autopilot merely times out counts as a failure. It is not much lower,
+/// because gossip reconnects to a failed member only by chance, once every 30 s.
+const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A cluster under test.
 pub struct Cluster {

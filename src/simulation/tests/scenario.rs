@@ -128,7 +128,8 @@ impl Scenario {
                 self.cluster.send(self.any_member(), Command::TransferLeader);
             }
             16..19 if size > 1 => return self.lose_minority(),
-            19 if size == 3 => return self.add_three_then_terminate_three(),
+            // With `bootstrap_expect = 5`, two of the three would be the servers that were missing.
+            19 if size == 3 && self.bootstrap != Bootstrap::Expect(5) => return self.add_three_then_terminate_three(),
             20 if size == 3 => return self.rebuild_two_in_a_row(),
             _ => self.inject_faults(),
         }
