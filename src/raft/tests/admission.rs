@@ -189,7 +189,7 @@ async fn a_wiped_voter_does_not_elect_a_server_that_lacks_a_committed_write() {
     cluster.switch.isolated.lock().remove(&cluster.id(lagging));
     let candidate = &cluster.members[lagging].raft;
     until("a rejected vote request", || candidate.is_excluded(&cluster.id(wiped))).await;
-    assert!(!candidate.admit_without_leader().await.unwrap());
+    candidate.admit_without_leader().await.expect_err("the voter with the newest log is unreachable");
     assert!(!candidate.is_leader());
     cluster.switch.isolated.lock().clear();
     cluster.everywhere("b", "2").await;
