@@ -92,6 +92,7 @@ pub(crate) async fn unless_cluster_exists(server: Server) {
     let mut changes = server.members().changes();
     let started = Instant::now();
     let mut first_contact = None;
+    let mut reported = false;
     while !server.raft().has_state().await {
         changes.borrow_and_update();
         let mut others = server.members().list();
@@ -124,6 +125,13 @@ pub(crate) async fn unless_cluster_exists(server: Server) {
         let settled = !alive.is_empty()
             && first_contact.get_or_insert_with(Instant::now).elapsed() >= DISCOVERY_SETTLE_TIME
             && missing.is_empty();
+        if server.raft().is_addressed_as_member() && !std::mem::replace(&mut reported, true) {
+            tracing::warn!(
+                target: "agent.server",
+                "not bootstrapping while an existing cluster expects a server at this address; use `join` or retry_join \
+                 to join it sooner",
+            );
+        }
         let limit = if config.has_join_addresses { DISCOVERY_TIMEOUT } else { server.raft().contact_interval() };
         let remaining = limit.saturating_sub(started.elapsed());
         if all_empty && (settled || remaining.is_zero()) && !may_find_cluster(&server, &alive) {
