@@ -33,7 +33,7 @@ async fn server_with_victim() -> (Server, String) {
 
 /// The secret of a token with these rules.
 async fn caller(server: &Server, rules: &str) -> String {
-    let name = format!("rules-{}", uuid::Uuid::new_v4());
+    let name = format!("rules-{}", tribune_env::uuid());
     let policy = AclPolicy { name: name.clone(), rules: rules.into(), ..Default::default() };
     set_policy(server, policy).await.expect("stored");
     token(server, AclToken { policies: named(&name), ..Default::default() }).await.secret_id
