@@ -5,11 +5,23 @@ use super::{Raft, is_alone};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
+use tokio::time::Instant;
+
+/// Returns whether a leader that lost its quorum this long ago withholds its heartbeats.
+///
+/// Such a leader does not step down in openraft, and the followers that hear it vote for no other
+/// server. It therefore alternates between sending and silence. openraft's own setting for this,
+/// `quorum_loss_probe_interval`, starts with silence as soon as the lease expires, which turns a
+/// brief stall of the leader into an election.
+fn is_quiet_phase(without_quorum: Duration, election_limit: Duration) -> bool {
+    (without_quorum.as_millis() / election_limit.as_millis()) % 2 == 1
+}
 
 /// Sends the heartbeats of a leader, and lets the engine's own clock run only while an election may be near. Ends with the engine.
 pub(crate) async fn run(raft: Raft) {
     let (engine, lease) = (&raft.0.engine, raft.0.config.lease());
     let mut roles = engine.server_metrics();
+    let mut had_quorum = Instant::now();
     loop {
         let (state, alone) = {
             let role = roles.borrow_watched();
@@ -25,7 +37,11 @@ pub(crate) async fn run(raft: Raft) {
             _ => (true, lease),
         };
         engine.runtime_config().tick(ticks);
-        if state == ServerState::Leader && engine.trigger().heartbeat().await.is_err() {
+        if state != ServerState::Leader || raft.is_leader() {
+            had_quorum = Instant::now();
+        }
+        let is_quiet = is_quiet_phase(had_quorum.elapsed(), raft.0.config.election_limit());
+        if state == ServerState::Leader && !is_quiet && engine.trigger().heartbeat().await.is_err() {
             return;
         }
         if let Ok(Err(_)) = tokio::time::timeout(pause, roles.changed()).await {

@@ -77,9 +77,6 @@ impl RaftConfig {
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
             enable_pre_vote: Some(true),
-            // A leader without a quorum does not step down in openraft. If it kept sending heartbeats, the
-            // followers that it still reaches would never vote for a server that can reach a quorum.
-            quorum_loss_probe_interval: Some(self.election_limit().as_millis() as u64),
             // a leader that was away must be elected again, however short it was
             enable_leader_restore: Some(false),
             // A server that has lost entries is removed and added again; see `admission`.
