@@ -378,7 +378,8 @@ fn a_body_without_a_limit_of_its_own_has_one() {
 
 #[test]
 fn what_cannot_be_stored_is_refused_before_the_log_and_by_every_agent() {
-    let cluster = cluster(3);
+    // In a debug build, decoding these requests can keep the leader busy for longer than the short election timeout.
+    let cluster = cluster_with(3, |builder| builder.hcl("performance { raft_multiplier = 5 }"));
     let client = cluster.client("c1").start();
     wait_until("the client agent", || client.try_put("/v1/kv/a", "x").is_ok_and(|answer| answer.status == 200));
     let follower = &cluster.servers[cluster.follower()];
