@@ -139,10 +139,11 @@ fn wiped_bootstrap_server_forms_a_second_cluster_until_it_is_reset() {
     old.kill();
     let (name, address) = (old.name.clone(), old.address.clone());
     // It has no join addresses, and its old cluster does not contact it in time.
-    cluster.servers.iter().for_each(TestAgent::pause);
+    // The client is paused too: it would learn that its servers failed, and follow the new cluster.
+    cluster.servers.iter().chain([&client]).for_each(TestAgent::pause);
     let mut wiped = member(&name).address(&address).server_of(1).start();
     wiped.write("own", "1");
-    cluster.servers.iter().for_each(TestAgent::resume);
+    cluster.servers.iter().chain([&client]).for_each(TestAgent::resume);
     for agent in [&cluster.servers[0], &cluster.servers[1], &client] {
         agent.wait_member(&name, "failed");
     }
