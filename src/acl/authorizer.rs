@@ -1,4 +1,5 @@
-//! The permissions of one caller, with what error texts say of them (`spec/acl-and-tls.md` 4.6).
+//! ACL authorization for one caller, with Consul's permission-denied messages
+//! (`spec/acl-and-tls.md` 4.6).
 
 use super::permissions::{Base, Permissions};
 use super::resource::{Access, Resource};
@@ -9,13 +10,14 @@ use tribune_types::{Error, Result};
 /// Accessor of the anonymous token.
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
-/// What a caller may do. Clones share it; two are equal when they permit the same, whoever they belong to.
+/// A caller's permissions. Cheap to clone. Equality compares permissions only and ignores the
+/// token.
 #[derive(Clone, Debug)]
 pub struct Authorizer(Arc<Caller>);
 
 #[derive(Debug)]
 struct Caller {
-    /// Public handle of the token; empty when nothing is known of it.
+    /// Accessor ID of the token; empty if unknown.
     accessor: Box<str>,
     permissions: Arc<Permissions>,
 }
@@ -37,33 +39,33 @@ impl Hash for Authorizer {
 }
 
 impl Authorizer {
-    /// The permissions of the token with this accessor.
+    /// Creates an authorizer for the token with this accessor ID.
     pub fn new(accessor: &str, permissions: Arc<Permissions>) -> Authorizer {
         Authorizer(Arc::new(Caller { accessor: accessor.into(), permissions }))
     }
 
-    /// Everything is allowed: ACLs are off.
+    /// Returns an authorizer that allows everything, for use when ACLs are disabled.
     pub fn manage() -> Authorizer {
         static MANAGE: LazyLock<Authorizer> = LazyLock::new(|| Authorizer::of_base("", Base::Manage));
         MANAGE.clone()
     }
 
-    /// Permissions without rules.
+    /// Creates an authorizer that has no rules and applies only the default policy.
     pub fn of_base(accessor: &str, base: Base) -> Authorizer {
         Authorizer::new(accessor, Arc::new(Permissions::of_base(base)))
     }
 
-    /// Public handle of the token; empty when nothing is known of it.
+    /// Returns the token's accessor ID, or an empty string if it is unknown.
     pub fn accessor(&self) -> &str {
         &self.0.accessor
     }
 
-    /// The permissions.
+    /// Returns the compiled permissions.
     pub fn permissions(&self) -> &Arc<Permissions> {
         &self.0.permissions
     }
 
-    /// Whether `access` to the named resource is granted. For intentions the name `*` stands for all services.
+    /// Whether `access` to the named resource is granted. For intentions the name `*` means all services.
     pub fn allows(&self, resource: Resource, access: Access, name: &str) -> bool {
         self.0.permissions.allows(resource, access, name)
     }
@@ -88,23 +90,24 @@ impl Authorizer {
         self.0.permissions.all(resource, access)
     }
 
-    /// True when nothing is ever filtered, so lists need no pass.
+    /// Returns true if nothing is ever denied, so ACL filtering can be skipped.
     pub fn allows_everything(&self) -> bool {
         self.0.permissions.everything()
     }
 
-    /// The permission, or the refusal that HTTP answers with 403.
+    /// Checks that `access` to the named resource is granted.
     ///
     /// # Errors
-    /// `Permission denied: token with AccessorID '...' lacks permission 'key:write' on "foo"`.
+    /// Returns a permission-denied error (HTTP 403) otherwise, such as `Permission denied: token
+    /// with AccessorID '...' lacks permission 'key:write' on "foo"`.
     pub fn check(&self, resource: Resource, access: Access, name: &str) -> Result<()> {
         if self.allows(resource, access, name) { Ok(()) } else { Err(self.refusal(resource, access, name)) }
     }
 
-    /// The permission to write all names with this prefix, or the refusal.
+    /// Checks that all names with this prefix may be written.
     ///
     /// # Errors
-    /// As [`Authorizer::check`].
+    /// Returns a permission-denied error otherwise.
     pub fn check_prefix_write(&self, resource: Resource, prefix: &str) -> Result<()> {
         match self.allows_prefix_write(resource, prefix) {
             true => Ok(()),
@@ -112,10 +115,10 @@ impl Authorizer {
         }
     }
 
-    /// The access to at least one name, or the refusal.
+    /// Checks that `access` is granted to at least one name.
     ///
     /// # Errors
-    /// As [`Authorizer::check`], on `any service`.
+    /// Returns a permission-denied error otherwise, for example on `any service`.
     pub fn check_any(&self, resource: Resource, access: Access) -> Result<()> {
         match self.allows_any(resource, access) {
             true => Ok(()),
@@ -123,10 +126,10 @@ impl Authorizer {
         }
     }
 
-    /// The access to each name, or the refusal.
+    /// Checks that `access` is granted to every name.
     ///
     /// # Errors
-    /// As [`Authorizer::check`], on `all services`.
+    /// Returns a permission-denied error otherwise, for example on `all services`.
     pub fn check_all(&self, resource: Resource, access: Access) -> Result<()> {
         match self.allows_all(resource, access) {
             true => Ok(()),
@@ -134,7 +137,7 @@ impl Authorizer {
         }
     }
 
-    /// The refusal of an access that is not granted.
+    /// Builds the permission-denied error for this access.
     pub fn refusal(&self, resource: Resource, access: Access, name: &str) -> Error {
         let accessor = self.accessor();
         let who = match accessor {

@@ -1,4 +1,4 @@
-//! From the texts of policies to permissions. Tokens with the same policies share both the parsing and the result.
+//! Compiles policy rules into permissions, caching both the parsed rules and the merged result.
 
 use super::permissions::{Base, Permissions};
 use super::recent::Recent;
@@ -7,31 +7,31 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tribune_types::Result;
 
-/// Parses and merges, and remembers what it has made.
+/// Parses and merges policies, with an LRU cache for each step.
 #[derive(Debug)]
 pub struct Compiler {
     base: Base,
-    /// Rules by text.
+    /// Parsed rules, keyed by source text.
     parsed: Mutex<Recent<Arc<str>, Arc<Rules>>>,
-    /// Permissions by the texts that they were made of, sorted.
+    /// Merged permissions, keyed by the sorted source texts.
     merged: Mutex<Recent<Vec<Arc<str>>, Arc<Permissions>>>,
 }
 
 impl Compiler {
-    /// Remembers so many parsed policies and so many permissions (`spec/acl-and-tls.md` 5.3).
+    /// Creates a compiler with the given cache capacities (`spec/acl-and-tls.md` 5.3).
     pub fn new(base: Base, policies: usize, permissions: usize) -> Compiler {
         Compiler { base, parsed: Mutex::new(Recent::new(policies)), merged: Mutex::new(Recent::new(permissions)) }
     }
 
-    /// What is decided where no rule speaks.
+    /// Returns the default policy, which applies when no rule matches.
     pub fn base(&self) -> Base {
         self.base
     }
 
-    /// The permissions that these policies give together.
+    /// Returns the merged permissions of these policies.
     ///
     /// # Errors
-    /// What is wrong with the rules of one of them.
+    /// Returns an error if the rules of a policy are invalid.
     pub fn permissions<'a>(&self, policies: impl IntoIterator<Item = &'a str>) -> Result<Arc<Permissions>> {
         let mut texts: Vec<Arc<str>> = policies.into_iter().map(Arc::from).collect();
         texts.sort_unstable();

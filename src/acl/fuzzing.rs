@@ -1,8 +1,9 @@
-//! Rules from text to decisions, for `tribune_fuzzing`.
+//! Fuzz target for rule parsing and authorization, used by `tribune_fuzzing`.
 
 use super::{Access, Base, Permissions, Resource, Rules};
 
-/// Reads the rules of one policy, or of two that an empty line separates, and asks about names.
+/// Parses one policy, or two separated by an empty line, and checks that the decisions are
+/// consistent.
 pub fn rules(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let policies: Vec<Rules> = text.splitn(2, "\n\n").filter_map(|text| Rules::parse(text).ok()).collect();
@@ -17,8 +18,8 @@ pub fn rules(data: &[u8]) {
             for access in Access::ALL {
                 for name in labels.iter().copied().chain(["", "web", "web-admin"]).take(24) {
                     let allowed = permissions.allows(resource, access, name);
-                    assert!(!allowed || permissions.any(resource, access) || name == "*", "one, and none at all");
-                    assert!(allowed || !permissions.all(resource, access) || name == "*", "all, and not this one");
+                    assert!(!allowed || permissions.any(resource, access) || name == "*", "a name is allowed but `any` is false");
+                    assert!(allowed || !permissions.all(resource, access) || name == "*", "a name is denied but `all` is true");
                 }
             }
             for prefix in labels.iter().copied().chain([""]).take(24) {

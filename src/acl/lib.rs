@@ -1,7 +1,9 @@
-//! Who may do what: the rule language, merged permissions, and the [`Authorizer`] that every handler asks
-//! (`spec/acl-and-tls.md` 3, 4, 8).
+//! ACL rules and authorization (`spec/acl-and-tls.md` 3, 4, 8).
 //!
-//! This room knows rules and decisions. Which rules a secret stands for is found out by the resolver of a server or agent.
+//! [`Rules`] is a parsed policy. A [`Compiler`] merges the policies of a token into
+//! [`Permissions`], and request handlers check those through an [`Authorizer`]. [`Tokens`] holds
+//! the agent's own tokens. Resolving a secret ID to its policies is the job of the server's or
+//! agent's resolver, not of this crate.
 
 mod authorizer;
 mod compile;

@@ -1,7 +1,7 @@
-//! Rules merged and laid out for looking up (`spec/acl-and-tls.md` 4).
+//! Merged ACL rules, indexed for fast lookup (`spec/acl-and-tls.md` 4).
 //!
-//! A list of 100,000 rows asks twice for each of them, so a decision costs no allocation and no hash: what all names have in
-//! common is known beforehand, and the rest is a binary search.
+//! Filtering a list of 100,000 rows takes two checks per row, so a check neither allocates nor
+//! hashes. Decisions that are the same for all names are precomputed; the rest use binary search.
 
 use super::resource::{Access, Level, NAMED, Resource, SCALARS};
 use super::rules::Rules;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tribune_config::DefaultPolicy;
 
-/// What is decided where no rule speaks.
+/// The default policy, which applies when no rule matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Base {
     /// Nothing is allowed.
@@ -39,27 +39,27 @@ impl From<DefaultPolicy> for Base {
     }
 }
 
-/// A rule about all names that begin with `label`.
+/// A rule that matches all names that start with `label`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Prefix {
     label: Box<str>,
     level: Level,
-    /// The longest shorter rule whose label this label begins with.
+    /// Index of the rule whose label is the longest proper prefix of this label.
     parent: Option<u32>,
 }
 
-/// The rules about one resource with names, and what follows from them for all names.
+/// The rules for one named resource, with precomputed summaries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Table {
-    /// By name.
+    /// Exact-match rules, sorted by name.
     exact: Box<[(Box<str>, Level)]>,
-    /// By label.
+    /// Prefix rules, sorted by label.
     prefix: Box<[Prefix]>,
-    /// What is decided for every name, where that is the same; by access.
+    /// Per access level: the decision, if it is the same for every name.
     uniform: [Option<bool>; 3],
-    /// Some rule grants; by access.
+    /// Per access level: whether any rule grants it.
     any: [bool; 3],
-    /// Some rule refuses; by access.
+    /// Per access level: whether any rule denies it.
     refused: [bool; 3],
 }
 
@@ -79,10 +79,11 @@ impl Table {
         Table { exact: exact.into(), prefix: linked(prefix), uniform, any, refused }
     }
 
-    /// The level of the longest rule about all names that begin with a part of `name`.
+    /// Returns the level of the longest prefix rule that matches `name`.
     fn longest(&self, name: &str) -> Option<Level> {
         let mut at = self.prefix.partition_point(|rule| *rule.label <= *name).checked_sub(1);
-        // What stands between a label and the name begins with that label too, so labels of `name` are among its parents.
+        // Any label that sorts between a matching prefix and `name` also starts with that prefix,
+        // so every match is among its ancestors.
         while let Some(index) = at {
             let rule = &self.prefix[index];
             if name.as_bytes().starts_with(rule.label.as_bytes()) {
@@ -100,12 +101,13 @@ impl Table {
         }
     }
 
-    /// The level of the rule about all names.
+    /// Returns the level of the empty-prefix rule, which matches all names.
     fn root(&self) -> Option<Level> {
         self.prefix.first().filter(|rule| rule.label.is_empty()).map(|rule| rule.level)
     }
 
-    /// `access` is granted to everything that begins with `prefix`; none where no rule speaks.
+    /// Returns whether `access` is granted to all names under `prefix`, or `None` if no rule
+    /// decides.
     fn below(&self, prefix: &str, access: Access) -> Option<bool> {
         let covering = self.longest(prefix);
         if covering.is_some_and(|level| !level.grants(access)) {
@@ -130,7 +132,7 @@ impl Table {
     }
 }
 
-/// Gives every label the place of the longest shorter one that it begins with.
+/// Links each prefix rule to the rule with its longest proper prefix.
 fn linked(sorted: Vec<(Box<str>, Level)>) -> Box<[Prefix]> {
     let mut linked: Vec<Prefix> = Vec::with_capacity(sorted.len());
     for (label, level) in sorted {
@@ -147,13 +149,13 @@ fn linked(sorted: Vec<(Box<str>, Level)>) -> Box<[Prefix]> {
     linked.into()
 }
 
-/// The merged rules of a caller; equal when they say the same.
+/// The merged rules of a caller, compared by content.
 #[derive(Clone, Debug)]
 pub struct Permissions {
     base: Base,
     scalars: [Option<Level>; SCALARS],
     tables: [Table; NAMED],
-    /// Everything is allowed, whatever is asked.
+    /// True if every access is allowed.
     everything: bool,
     digest: u64,
 }
@@ -187,7 +189,7 @@ fn merge(merged: &mut Merged, key: (usize, bool, &str), level: Level) {
 impl Permissions {
     /// Merges the rules of several policies.
     pub fn merged<'a>(base: Base, policies: impl IntoIterator<Item = &'a Rules>) -> Permissions {
-        let named = |resource: Resource| resource.named().expect("rules with labels are about names");
+        let named = |resource: Resource| resource.named().expect("labelled rules apply to named resources");
         let (service, intention) = (named(Resource::Service), named(Resource::Intention));
         let mut scalars = [None; SCALARS];
         let mut merged = Merged::new();
@@ -217,7 +219,7 @@ impl Permissions {
         Permissions::compiled(base, scalars, merged)
     }
 
-    /// What a base allows when there are no rules at all.
+    /// Returns the permissions of the default policy alone.
     pub fn of_base(base: Base) -> Permissions {
         Permissions::compiled(base, [None; SCALARS], Merged::new())
     }
@@ -246,7 +248,7 @@ impl Permissions {
         permissions
     }
 
-    /// What is decided for every name, where that is the same.
+    /// Returns the decision if it is the same for every name.
     pub fn uniform(&self, resource: Resource, access: Access) -> Option<bool> {
         match resource.named() {
             Some(at) => self.tables[at].uniform[access as usize],
@@ -254,7 +256,7 @@ impl Permissions {
         }
     }
 
-    /// Nothing is ever refused.
+    /// Returns true if no access is ever denied.
     pub fn everything(&self) -> bool {
         self.everything
     }
@@ -267,8 +269,8 @@ impl Permissions {
         }
     }
 
-    /// Whether `access` to the named resource is granted. For intentions the name `*` stands for all services: some of them
-    /// for reading, each of them for writing.
+    /// Whether `access` to the named resource is granted. For intentions, the name `*` means any
+    /// service when reading and all services when writing.
     pub fn allows(&self, resource: Resource, access: Access, name: &str) -> bool {
         let Some(at) = resource.named() else { return self.scalar(resource, access) };
         let table = &self.tables[at];

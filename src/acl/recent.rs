@@ -1,14 +1,14 @@
-//! A bounded map that forgets what has not been used for longest.
+//! A bounded LRU cache.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One part in this many is forgotten at a time, so that forgetting costs little per insert.
+/// One in this many entries is evicted at a time, to amortize the cost of eviction.
 const FORGOTTEN_PART: usize = 8;
 
-/// The map. Looking something up needs no exclusive access.
+/// An approximate LRU cache whose lookups need only a shared reference.
 #[derive(Debug)]
 pub struct Recent<K, V> {
     bound: usize,
@@ -17,12 +17,12 @@ pub struct Recent<K, V> {
 }
 
 impl<K: Hash + Eq + Clone, V> Recent<K, V> {
-    /// Keeps up to `bound` entries, at least one.
+    /// Creates a cache for up to `capacity` entries (at least one).
     pub fn new(bound: usize) -> Recent<K, V> {
         Recent { bound: bound.max(1), clock: AtomicU64::new(0), entries: HashMap::new() }
     }
 
-    /// The value of a key, which is now the one used last.
+    /// Returns the value for `key` and marks it as recently used.
     pub fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -57,7 +57,7 @@ impl<K: Hash + Eq + Clone, V> Recent<K, V> {
         self.entries.len()
     }
 
-    /// There are none.
+    /// Returns true if the cache has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

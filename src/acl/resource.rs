@@ -1,9 +1,9 @@
-//! What rules are about, and how much they grant (`spec/acl-and-tls.md` 3).
+//! ACL resources, access types and rule levels (`spec/acl-and-tls.md` 3).
 
 use std::borrow::Cow;
 use tribune_types::name::folded;
 
-/// What a rule is about. The first five have no names, the others are about one name each.
+/// The resource that a rule applies to. The first five are unnamed; the others are matched by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Resource {
     /// The ACL system itself, also snapshots.
@@ -12,9 +12,9 @@ pub enum Resource {
     Keyring,
     /// Raft, autopilot, host information.
     Operator,
-    /// Configuration of the whole mesh; `operator` decides where nothing is said about it.
+    /// Mesh-wide configuration. Falls back to `operator` if there is no rule.
     Mesh,
-    /// Cluster peering; `operator` decides where nothing is said about it.
+    /// Cluster peering. Falls back to `operator` if there is no rule.
     Peering,
     /// An agent's own endpoints.
     Agent,
@@ -30,7 +30,7 @@ pub enum Resource {
     Service,
     /// Sessions, by the name of their node.
     Session,
-    /// Who may talk to whom; granted by rules of services.
+    /// Intentions, granted through service rules.
     Intention,
 }
 
@@ -40,7 +40,7 @@ pub(super) const SCALARS: usize = 5;
 pub(super) const NAMED: usize = 8;
 
 impl Resource {
-    /// All of them.
+    /// All resources.
     pub const ALL: [Resource; SCALARS + NAMED] = [
         Resource::Acl,
         Resource::Keyring,
@@ -57,7 +57,7 @@ impl Resource {
         Resource::Intention,
     ];
 
-    /// The name in error texts and in requests for decisions.
+    /// Returns the name used in error messages and authorization requests.
     pub fn name(self) -> &'static str {
         match self {
             Resource::Acl => "acl",
@@ -76,13 +76,13 @@ impl Resource {
         }
     }
 
-    /// The resource of a name.
+    /// Parses a resource name.
     pub fn parse(name: &str) -> Option<Resource> {
         Resource::ALL.into_iter().find(|resource| resource.name() == name)
     }
 
-    /// A name as rules know it. Without case where the thing is found without case, or another spelling would pass the rule
-    /// about it; keys and events are found by their exact names.
+    /// Normalizes a name for rule matching. Resources that are looked up case-insensitively are
+    /// case-folded, or a different case would bypass the rule. Keys and events are case-sensitive.
     pub(super) fn spelled(self, name: &str) -> Cow<'_, str> {
         match self {
             Resource::Key | Resource::Event => Cow::Borrowed(name),
@@ -90,28 +90,28 @@ impl Resource {
         }
     }
 
-    /// Place among the resources with names; none for one without.
+    /// Returns the index among the named resources, or `None` for an unnamed one.
     pub(super) fn named(self) -> Option<usize> {
         (self as usize).checked_sub(SCALARS)
     }
 }
 
-/// How much of it is wanted.
+/// The type of access requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access {
-    /// See.
+    /// Read access.
     Read,
     /// List keys.
     List,
-    /// Change.
+    /// Write access.
     Write,
 }
 
 impl Access {
-    /// All of them.
+    /// All access types.
     pub const ALL: [Access; 3] = [Access::Read, Access::List, Access::Write];
 
-    /// The name in error texts and in requests for decisions.
+    /// Returns the name used in error messages and authorization requests.
     pub fn name(self) -> &'static str {
         match self {
             Access::Read => "read",
@@ -121,21 +121,22 @@ impl Access {
     }
 }
 
-/// What a rule says. The order is the precedence where several policies of a token speak of the same name.
+/// The level that a rule grants, ordered by precedence for when several policies cover the same
+/// name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// See.
+    /// Grants read.
     Read,
-    /// See and list keys.
+    /// Grants read and list.
     List,
-    /// Everything.
+    /// Grants read, list and write.
     Write,
-    /// Nothing.
+    /// Denies all access.
     Deny,
 }
 
 impl Level {
-    /// Whether a rule of this level grants the access. What it does not grant it refuses.
+    /// Whether a rule of this level grants the access. Anything not granted is denied.
     pub fn grants(self, access: Access) -> bool {
         match self {
             Level::Read => access == Access::Read,
@@ -145,7 +146,7 @@ impl Level {
         }
     }
 
-    /// The level of a word, in any case.
+    /// Parses a level, ignoring case.
     pub fn parse(word: &str) -> Option<Level> {
         let levels = [("read", Level::Read), ("list", Level::List), ("write", Level::Write), ("deny", Level::Deny)];
         levels.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, level)| level)

@@ -1,18 +1,18 @@
-//! The rule language: HCL 1 or JSON in, checked rules out (`spec/acl-and-tls.md` 3).
+//! Parses and validates ACL rules written in HCL 1 or JSON (`spec/acl-and-tls.md` 3).
 
 use super::resource::{Level, Resource, SCALARS};
 use tribune_config::hcl::tree::{self, Entry, SourcePosition, Tree, TreeKind};
 use tribune_types::{Error, Result, go_quote};
 
-/// One row of the language: `word "label" { policy = "level" }`.
+/// One kind of labelled rule: `keyword "label" { policy = "level" }`.
 struct Labelled {
     word: &'static str,
     resource: Resource,
-    /// It is about all names that begin with the label.
+    /// Whether the label is a prefix.
     prefix: bool,
-    /// Go's name of the rule's type, and of the field of its label: both are part of messages.
+    /// Consul's Go type name and label field name, both of which appear in error messages.
     go: (&'static str, &'static str),
-    /// Messages show a field of the enterprise edition.
+    /// Whether error messages include the `EnterpriseRule` field.
     enterprise: bool,
 }
 
@@ -42,31 +42,31 @@ const LABELLED: [Labelled; 14] = [
 /// Resources without labels that are checked after the others; `acl` comes first.
 const LAST: [Resource; 4] = [Resource::Keyring, Resource::Operator, Resource::Mesh, Resource::Peering];
 
-/// A rule about a name or about all names with a prefix.
+/// A rule for one name or for all names with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rule {
-    /// What it is about; never [`Resource::Intention`].
+    /// The resource; never [`Resource::Intention`].
     pub resource: Resource,
-    /// It is about all names that begin with `label`.
+    /// Whether `label` is a prefix.
     pub prefix: bool,
     /// The name or prefix.
     pub label: String,
-    /// What it grants.
+    /// The level granted.
     pub level: Level,
-    /// What a rule of a service says of intentions.
+    /// The `intentions` level of a service rule.
     pub intentions: Option<Level>,
 }
 
 /// The rules of one policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Rules {
-    /// What is said of resources without names, at their places in [`Resource`].
+    /// Levels of the unnamed resources, indexed by [`Resource`].
     pub(super) scalars: [Option<Level>; SCALARS],
-    /// Everything else.
+    /// The labelled rules.
     pub(super) rules: Vec<Rule>,
 }
 
-/// A labelled rule as it stands in the text.
+/// A labelled rule before validation.
 #[derive(Default)]
 struct Raw {
     label: String,
@@ -75,10 +75,11 @@ struct Raw {
 }
 
 impl Rules {
-    /// Reads the rules of a policy. Unknown words are ignored, as the reference does.
+    /// Parses the rules of a policy. Unknown keywords are ignored, as in Consul.
     ///
     /// # Errors
-    /// `Failed to parse ACL rules: ...`, `Invalid key policy: ...` and the like.
+    /// Returns Consul's error for invalid syntax (`Failed to parse ACL rules: ...`) or an invalid
+    /// level (`Invalid key policy: ...`).
     pub fn parse(text: &str) -> Result<Rules> {
         let failed = |why: String| Error::new(format!("Failed to parse ACL rules: {why}"));
         let entries = tree::parse(text.as_bytes()).map_err(|error| failed(error.to_string()))?;
@@ -105,24 +106,24 @@ impl Rules {
         Ok(rules)
     }
 
-    /// Rules that were not read from a text.
+    /// Creates a policy from labelled rules.
     pub fn of(rules: Vec<Rule>) -> Rules {
         Rules { rules, ..Rules::default() }
     }
 
-    /// The rules with labels.
+    /// Returns the labelled rules.
     pub fn labelled(&self) -> &[Rule] {
         &self.rules
     }
 
-    /// What is said of a resource without names.
+    /// Returns the level set for an unnamed resource.
     pub fn scalar(&self, resource: Resource) -> Option<Level> {
         self.scalars.get(resource as usize).copied().flatten()
     }
 }
 
 impl Raw {
-    /// The rule, if its levels are known.
+    /// Validates the levels and returns the rule.
     fn checked(self, row: &Labelled) -> Result<Rule> {
         let invalid = |what: &str| Error::new(format!("Invalid {}{what} policy: {}", row.word, self.go(row)));
         let list = row.resource == Resource::Key;
@@ -148,7 +149,7 @@ impl Raw {
     }
 }
 
-/// The level of a resource without names; empty says nothing about it.
+/// Parses the level of an unnamed resource. An empty string leaves it unset.
 fn unnamed(resource: Resource, word: &str) -> Result<Option<Level>> {
     if word.is_empty() {
         return Ok(None);
@@ -163,7 +164,7 @@ fn at(place: SourcePosition, why: impl std::fmt::Display) -> String {
     format!("At {place}: {why}")
 }
 
-/// The name of a value's type in messages.
+/// Returns the Go type name that Consul's error messages use for a value.
 fn go_type(kind: &TreeKind) -> &'static str {
     match kind {
         TreeKind::Text(_) | TreeKind::Bool => "*ast.LiteralType",
@@ -172,7 +173,7 @@ fn go_type(kind: &TreeKind) -> &'static str {
     }
 }
 
-/// The text of an argument; the last one wins, and an absent one is empty.
+/// Returns an argument's value. The last occurrence wins, and a missing argument is empty.
 fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, String> {
     let mut found = String::new();
     for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(word)) {
@@ -190,12 +191,12 @@ fn scalar(entries: &[Entry], path: &str, word: &str) -> Result<String, String> {
     Ok(found)
 }
 
-/// All rules of one row, in the order of the text.
+/// Collects all rules of one kind, in source order.
 fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
     let mut rules = Vec::new();
     for entry in entries.iter().filter(|entry| entry.keys[0].eq_ignore_ascii_case(row.word)) {
         if let [_, label, more @ ..] = entry.keys.as_slice() {
-            // a second label hides the body: the rule is there and says nothing
+            // A second label hides the body, which leaves an empty rule.
             let body: &[Entry] = match &entry.value.kind {
                 TreeKind::Object(body) if more.is_empty() => body,
                 _ => &[],
@@ -216,7 +217,7 @@ fn labelled(entries: &[Entry], row: &Labelled) -> Result<Vec<Raw>, String> {
     Ok(rules)
 }
 
-/// An object in a list of rules: JSON has the labels as keys, in HCL there is no place for them.
+/// Parses an object in a list of rules. In JSON the keys are the labels; HCL cannot label them.
 fn list_item(object: &Tree, row: &Labelled, rules: &mut Vec<Raw>) -> Result<(), String> {
     let path = format!("root.{}[{}]", row.word, rules.len());
     match &object.kind {
@@ -246,14 +247,14 @@ fn unlabelled(entries: &[Entry], row: &Labelled, rules: &mut Vec<Raw>) -> Result
                     rules.push(rule(label, body, row, rules.len())?);
                 }
             }
-            // the reference reads `key { policy = "read" }` as a rule about the name "policy"
+            // Consul parses `key { policy = "read" }` as a rule for the name "policy".
             _ => rules.push(rule(label, std::slice::from_ref(entry), row, rules.len())?),
         }
     }
     Ok(())
 }
 
-/// One rule; `number` is its place among those of its row.
+/// Parses one rule. `number` is its index among the rules of its kind.
 fn rule(label: &str, body: &[Entry], row: &Labelled, number: usize) -> Result<Raw, String> {
     let path = |field: &str| format!("root.{}[{number}].{field}", row.word);
     let intentions = match row.resource {

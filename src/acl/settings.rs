@@ -1,4 +1,4 @@
-//! How decisions are made: the `acl` block, resolved (`spec/acl-and-tls.md` 13).
+//! ACL settings, resolved from the `acl` configuration block (`spec/acl-and-tls.md` 13).
 
 use super::permissions::Base;
 use super::tokens::Tokens;
@@ -7,32 +7,32 @@ use std::time::Duration;
 pub use tribune_config::DownPolicy;
 use tribune_config::RuntimeConfig;
 
-/// The `acl` block and what belongs to it.
+/// The `acl` block and related settings.
 #[derive(Clone, Debug)]
 pub struct AclSettings {
-    /// ACLs are on.
+    /// Whether ACLs are enabled.
     pub enabled: bool,
-    /// Own datacenter.
+    /// The local datacenter.
     pub datacenter: String,
-    /// The datacenter whose policies, roles and global tokens hold everywhere.
+    /// The datacenter that is authoritative for policies, roles and global tokens.
     pub primary_datacenter: String,
     /// Name of this agent.
     pub node_name: String,
-    /// What is decided where no rule speaks.
+    /// Applies when no rule matches.
     pub default_policy: Base,
-    /// What holds without servers.
+    /// Applies when the servers are unreachable.
     pub down_policy: DownPolicy,
-    /// How long a token is believed that another server has told of.
+    /// Cache TTL for tokens resolved by another server.
     pub token_ttl: Duration,
-    /// The same for policies.
+    /// Cache TTL for policies.
     pub policy_ttl: Duration,
-    /// The same for roles.
+    /// Cache TTL for roles.
     pub role_ttl: Duration,
     /// Listing keys needs the level `list`.
     pub key_list: bool,
-    /// A secondary datacenter has copies of the global tokens.
+    /// Whether a secondary datacenter replicates global tokens.
     pub token_replication: bool,
-    /// The agent's own secrets.
+    /// The agent's own tokens.
     pub tokens: Arc<Tokens>,
 }
 
@@ -57,7 +57,8 @@ impl Default for AclSettings {
 }
 
 impl AclSettings {
-    /// The settings of a configuration. `tokens` are the secrets in force, which need not be those of the files.
+    /// Builds the settings from a configuration. `tokens` are the current tokens, which may differ
+    /// from the configured ones.
     pub fn of(config: &RuntimeConfig, tokens: Arc<Tokens>) -> AclSettings {
         let acl = &config.acl;
         AclSettings {
@@ -79,7 +80,7 @@ impl AclSettings {
         }
     }
 
-    /// This datacenter is the primary one.
+    /// Returns true if the local datacenter is the primary.
     pub fn is_primary(&self) -> bool {
         self.primary_datacenter.is_empty() || self.primary_datacenter == self.datacenter
     }

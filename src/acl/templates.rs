@@ -1,23 +1,24 @@
-//! Templated policies and the policies that identities stand for (`spec/acl-and-tls.md` 8).
+//! Templated policies, and the synthetic policies of service and node identities
+//! (`spec/acl-and-tls.md` 8).
 
 use tribune_types::{Error, Result, go_quote};
 
-/// A policy with a hole for a name.
+/// A policy template with an optional name variable.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Template {
     /// Id, a reserved UUID.
     pub id: &'static str,
     /// Name.
     pub name: &'static str,
-    /// What it is for.
+    /// Human-readable description.
     pub description: &'static str,
-    /// The rules; `{{.Name}}` is the hole.
+    /// The rules, with `{{.Name}}` as the placeholder.
     pub rules: &'static str,
-    /// What the name must be; none for a template without a hole.
+    /// The kind of name expected, or `None` if the template has no variable.
     variable: Option<Variable>,
 }
 
-/// What fills the hole of a template.
+/// The kind of name that a template takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variable {
     /// The name of a service.
@@ -28,7 +29,7 @@ enum Variable {
     Gateway,
 }
 
-/// The JSON schema of the variables of templates with a hole.
+/// JSON schema for templates that take a name.
 const SCHEMA: &str = "
 {
 \t\"type\": \"object\",
@@ -95,13 +96,13 @@ pub static TEMPLATES: [Template; 6] = [
     },
 ];
 
-/// What the hashing of no bytes begins with; the ids of synthetic policies end with it.
+/// The FNV offset basis (the hash of empty input). Synthetic policy IDs end with it.
 const FNV_OFFSET: &str = "6c62272e07bb014262b821756295c58d";
 
-/// A policy that nobody wrote: what an identity or a templated policy stands for.
+/// A policy generated from an identity or a templated policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synthetic {
-    /// Made of the rules.
+    /// ID, derived from the rules.
     pub id: String,
     /// `synthetic-policy-<id>`.
     pub name: String,
@@ -127,15 +128,15 @@ impl Template {
         if self.variable.is_some() { SCHEMA } else { "" }
     }
 
-    /// It has a hole for a name.
+    /// Returns true if the template takes a name.
     pub fn has_variables(&self) -> bool {
         self.variable.is_some()
     }
 
-    /// Checks variables before they are stored: none at all, or their `name`, which may be empty.
+    /// Validates the variables before they are stored. `name` is `None` if no variables were given.
     ///
     /// # Errors
-    /// What a JSON schema finds wrong, then what is wrong with the name.
+    /// Returns an error if the variables violate the JSON schema or the name is invalid.
     pub fn check(&self, name: Option<&str>) -> Result<()> {
         let Some(variable) = self.variable else { return Ok(()) };
         let schema = |why: &str| Err(Error::new(format!("1 error occurred:\n\t* {why}\n\n")));
@@ -155,7 +156,8 @@ impl Template {
         }))
     }
 
-    /// The policy with the hole filled. A name that could not be stored fills it with nothing that rules could be made of.
+    /// Renders the template. An invalid name is replaced by an empty string, so it cannot inject
+    /// rules.
     pub fn policy(&self, name: &str) -> Synthetic {
         let name = if is_identity_name(name) { name } else { "" };
         let rules = self.rules.replace("{{.Name}}", name);
@@ -170,7 +172,8 @@ impl Template {
     }
 }
 
-/// The name of an identity: lower case letters, digits, `-` and `_`, 1 to 256 characters, with a letter or digit at both ends.
+/// Whether `name` is a valid identity name: 1 to 256 lowercase letters, digits, `-` and `_`,
+/// starting and ending with a letter or digit.
 pub fn is_identity_name(name: &str) -> bool {
     let inner = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
     let end = |byte: Option<&u8>| byte.is_some_and(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9'));

@@ -1,28 +1,28 @@
-//! The secrets that an agent uses for itself (`spec/acl-and-tls.md` 12). They change while it runs.
+//! The agent's token store (`spec/acl-and-tls.md` 12). Tokens can be updated at runtime.
 
 use arc_swap::ArcSwap;
 use std::sync::Arc;
 use tribune_config::settings::AclTokens;
 
-/// What a secret is for.
+/// The purpose of an agent token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenUse {
-    /// Requests that bring none.
+    /// Requests without a token.
     Default,
-    /// The agent's own work.
+    /// The agent's internal operations.
     Agent,
     /// Emergency access without servers.
     AgentRecovery,
     /// Replication from the primary datacenter.
     Replication,
-    /// Services and checks of configuration files.
+    /// Registration of services and checks from configuration files.
     ConfigFile,
     /// DNS.
     Dns,
 }
 
 impl TokenUse {
-    /// All of them, in the order in which they are kept on disk.
+    /// All purposes, in the order in which tokens are persisted.
     pub const ALL: [TokenUse; 6] = [
         TokenUse::Replication,
         TokenUse::AgentRecovery,
@@ -32,7 +32,7 @@ impl TokenUse {
         TokenUse::Dns,
     ];
 
-    /// The name in configuration, on disk and in the API.
+    /// Returns the name used in the configuration, on disk and in the API.
     pub fn name(self) -> &'static str {
         match self {
             TokenUse::Default => "default",
@@ -44,7 +44,7 @@ impl TokenUse {
         }
     }
 
-    /// The use that the API means by a name, new or old.
+    /// Parses a current or legacy API name.
     pub fn parse(name: &str) -> Option<TokenUse> {
         Some(match name {
             "default" | "acl_token" => TokenUse::Default,
@@ -57,7 +57,7 @@ impl TokenUse {
         })
     }
 
-    /// The secret for this use.
+    /// Returns the token for this purpose.
     pub fn of(self, tokens: &AclTokens) -> &String {
         match self {
             TokenUse::Default => &tokens.default,
@@ -69,7 +69,7 @@ impl TokenUse {
         }
     }
 
-    /// The secret for this use, to change.
+    /// Returns a mutable reference to the token for this purpose.
     pub fn of_mut(self, tokens: &mut AclTokens) -> &mut String {
         match self {
             TokenUse::Default => &mut tokens.default,
@@ -82,29 +82,29 @@ impl TokenUse {
     }
 }
 
-/// The secrets in force; shared by everything in the agent that uses one.
+/// The agent's current tokens, shared by all of its components.
 #[derive(Debug, Default)]
 pub struct Tokens {
     current: ArcSwap<AclTokens>,
 }
 
 impl Tokens {
-    /// Starts with these.
+    /// Creates a store with these initial tokens.
     pub fn new(tokens: AclTokens) -> Arc<Tokens> {
         Arc::new(Tokens { current: ArcSwap::from_pointee(tokens) })
     }
 
-    /// All of them.
+    /// Returns a snapshot of all tokens.
     pub fn get(&self) -> Arc<AclTokens> {
         self.current.load_full()
     }
 
-    /// Replaces all of them.
+    /// Replaces all tokens.
     pub fn replace(&self, tokens: AclTokens) {
         self.current.store(Arc::new(tokens));
     }
 
-    /// Changes one; true when it is another now.
+    /// Sets one token and returns whether it changed.
     pub fn set(&self, purpose: TokenUse, secret: &str) -> bool {
         let mut changed = false;
         self.current.rcu(|tokens| {
@@ -117,36 +117,36 @@ impl Tokens {
         changed
     }
 
-    /// For requests that bring none.
+    /// Returns the token for requests that carry none.
     pub fn default(&self) -> String {
         self.current.load().default.clone()
     }
 
-    /// For the agent's own work.
+    /// Returns the agent token, falling back to the default token.
     pub fn agent(&self) -> String {
         let tokens = self.current.load();
         if tokens.agent.is_empty() { tokens.default.clone() } else { tokens.agent.clone() }
     }
 
-    /// For DNS.
+    /// Returns the DNS token, falling back to the default token.
     pub fn dns(&self) -> String {
         let tokens = self.current.load();
         if tokens.dns.is_empty() { tokens.default.clone() } else { tokens.dns.clone() }
     }
 
-    /// For replication.
+    /// Returns the replication token.
     pub fn replication(&self) -> String {
         self.current.load().replication.clone()
     }
 
-    /// Whether a secret is the one for emergencies. The time that this takes tells nothing about it.
+    /// Checks in constant time whether `secret` is the agent recovery token.
     pub fn is_recovery(&self, secret: &str) -> bool {
         let tokens = self.current.load();
         !tokens.agent_recovery.is_empty() && same_secret(&tokens.agent_recovery, secret)
     }
 }
 
-/// Compares secrets in a time that depends on their lengths alone.
+/// Compares secrets in constant time. Only their lengths affect the timing.
 pub fn same_secret(one: &str, other: &str) -> bool {
     use subtle::ConstantTimeEq;
     one.as_bytes().ct_eq(other.as_bytes()).into()

@@ -91,7 +91,7 @@ fn another_spelling_does_not_pass_a_rule_about_what_is_found_without_case() {
         (Resource::Session, "Db", false),
         (Resource::Query, "GEO", false),
         (Resource::Agent, "DB", false),
-        // these are found by their exact names
+        // Keys and events are case-sensitive.
         (Resource::Key, "A", true),
         (Resource::Event, "A", true),
     ] {

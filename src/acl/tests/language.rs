@@ -5,7 +5,7 @@ fn refusal(text: &str) -> String {
     Rules::parse(text).expect_err(text).text
 }
 
-/// What the reference says of these texts, or 200 for what it takes.
+/// The expected messages are Consul's.
 #[test]
 fn texts_are_refused_in_the_words_of_the_reference() {
     const CASES: &[(&str, &str)] = &[
@@ -145,7 +145,7 @@ fn all_forms_of_a_rule_say_the_same() {
     }
 }
 
-/// The reference takes this for a rule about the name `policy`; who wrote it must not get more than there.
+/// Consul treats this as a rule for the name `policy`. Tribune must not grant more.
 #[test]
 fn a_block_without_a_label_is_about_the_name_of_its_argument() {
     let rules = Rules::parse(r#"key_prefix { policy = "read" }"#).expect("valid");
@@ -174,7 +174,7 @@ fn hostile_nesting_is_refused_and_does_not_reach_the_end_of_the_stack() {
     }
 }
 
-/// Pieces of the language, so that random texts get further than its first token.
+/// Generates strings of valid tokens, so that parsing gets past the first one.
 fn pieces() -> impl Strategy<Value = String> {
     const WORDS: &[&str] = &[
         "key",

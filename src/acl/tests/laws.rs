@@ -1,4 +1,4 @@
-//! The compiled permissions against rules that are looked at one by one.
+//! Property tests that compare compiled permissions with a naive evaluator.
 
 use crate::{Access, Base, Level, Permissions, Resource, Rule, Rules};
 use proptest::prelude::*;
@@ -44,7 +44,7 @@ fn base() -> impl Strategy<Value = Base> {
     proptest::sample::select(vec![Base::Deny, Base::Allow, Base::Manage])
 }
 
-/// Looks at every rule of every policy for every question.
+/// Naive evaluator that scans every rule of every policy for each check.
 struct Slow<'a> {
     base: Base,
     policies: &'a [Rules],
@@ -59,12 +59,12 @@ impl Slow<'_> {
         }
     }
 
-    /// The first of deny, write, list, read that is among them.
+    /// Returns the level with the highest precedence: deny, write, list, read.
     fn strongest(levels: &[Level]) -> Option<Level> {
         [Level::Deny, Level::Write, Level::List, Level::Read].into_iter().find(|level| levels.contains(level))
     }
 
-    /// What all policies together say of one label.
+    /// Returns the merged level of one label across all policies.
     fn said(&self, resource: Resource, prefix: bool, label: &str) -> Option<Level> {
         let of = |resource| {
             let rules = self.policies.iter().flat_map(|policy| &policy.rules);
@@ -87,7 +87,7 @@ impl Slow<'_> {
         }
     }
 
-    /// The rule about all names with the longest beginning of this one.
+    /// Returns the level of the longest matching prefix rule.
     fn longest(&self, resource: Resource, name: &str) -> Option<Level> {
         let mut parts: Vec<&str> = NAMES.iter().copied().filter(|part| name.starts_with(part)).collect();
         parts.sort_by_key(|part| part.len());
@@ -144,7 +144,7 @@ impl Slow<'_> {
     }
 }
 
-/// Names to ask for: those of the rules, and some below them.
+/// Names to check: the rule labels, and names that extend them.
 fn asked() -> impl Iterator<Item = String> {
     NAMES.iter().flat_map(|name| ["", "x", "/", "\u{10ffff}"].map(|tail| format!("{name}{tail}")))
 }

@@ -1,4 +1,4 @@
-//! Tests of the rule language: texts and messages, laws against an evaluator that takes its time, templates.
+//! Tests for rule parsing, error messages, authorization properties and templates.
 
 mod authorizers;
 mod language;

@@ -42,14 +42,14 @@ fn a_synthetic_policy_is_named_after_its_rules() {
 
 #[test]
 fn variables_are_checked_before_they_can_become_rules() {
-    let text = |template: &Template, name| template.check(name).expect_err("refused").text;
+    let text = |template: &Template, name| template.check(name).expect_err("rejected").text;
     assert_eq!(text(SERVICE, None), "1 error occurred:\n\t* Invalid type. Expected: object, given: null\n\n");
     assert_eq!(text(SERVICE, Some("")), "1 error occurred:\n\t* name is required\n\n");
     let rule = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
     assert_eq!(text(SERVICE, Some("We b")), format!("service identity \"We b\" has an invalid name. {rule}"));
     assert_eq!(text(NODE, Some("N")), format!("node identity \"N\"  has an invalid name. {rule}"));
     SERVICE.check(Some("web")).expect("valid");
-    Template::named("builtin/dns").expect("known").check(None).expect("there is nothing to fill in");
+    Template::named("builtin/dns").expect("known").check(None).expect("the template has no variables");
     let hostile = "x\" { policy = \"write\" }\noperator = \"write\" #";
     for template in &TEMPLATES {
         assert!(!template.has_variables() || template.check(Some(hostile)).is_err());
