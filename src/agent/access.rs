@@ -1,5 +1,5 @@
-//! Who may use this agent (`spec/acl-and-tls.md` 6.1): the permissions of a secret, and the checks that more than one
-//! endpoint makes.
+//! ACL enforcement for the agent (`spec/acl-and-tls.md` 6.1): token resolution, and the permission
+//! checks that several endpoints share.
 
 use super::local::{unknown_check, unknown_service};
 use super::registration::with_ids;
@@ -19,10 +19,10 @@ use tribune_types::check::SERF_CHECK;
 use tribune_types::name::is_same;
 use tribune_types::{HealthCheck, Result};
 
-/// Time between two looks at the permissions of one who waits.
+/// How often the token of a blocked request or a stream is resolved again.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Asks the servers of the datacenter.
+/// Fetches tokens, policies and roles from the datacenter's servers.
 struct Servers(Client);
 
 impl Ask for Servers {
@@ -43,10 +43,10 @@ impl Ask for Servers {
 }
 
 impl Agent {
-    /// The permissions of a secret on this agent.
+    /// Resolves a token secret to its authorizer.
     ///
     /// # Errors
-    /// `ACL not found`, and the other refusals of `spec/acl-and-tls.md` 2.3 and 5.2.
+    /// Returns `ACL not found` or one of the other errors in `spec/acl-and-tls.md` 2.3 and 5.2.
     pub fn resolve<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Authorizer>> {
         Box::pin(async move {
             match self.delegate() {
@@ -56,12 +56,14 @@ impl Agent {
         })
     }
 
-    /// Waits until a secret is refused, or `lost` says so of its permissions: who waits for something, or reads a stream, gets no
-    /// further with a token that was taken away. Looks every few seconds; client agents believe what servers have told them for
-    /// as long as `acl.token_ttl` and `acl.policy_ttl` say.
+    /// Waits until the token is rejected or `lost` returns true for its authorizer, so that
+    /// revoking a token ends its blocking queries and streams.
+    ///
+    /// Polls every few seconds. Client agents cache results for `acl.token_ttl` and
+    /// `acl.policy_ttl`.
     pub async fn until_refused(&self, secret: &str, lost: impl Fn(&Authorizer) -> bool) {
         if !self.config().acl.enabled {
-            // nobody is refused, and thousands who wait need not look
+            // Without ACLs nothing is denied, so spare thousands of waiters the polling.
             std::future::pending::<()>().await;
         }
         loop {
@@ -74,13 +76,13 @@ impl Agent {
         }
     }
 
-    /// A check of a service is visible with the service, one of the node with the node.
+    /// Returns whether the token can read the check's service, or the node for a node check.
     pub fn may_see_check(&self, who: &Authorizer, check: &HealthCheck) -> bool {
         let (resource, name) = self.subject(check);
         who.allows(resource, Access::Read, &name)
     }
 
-    /// What a check is about.
+    /// Returns the ACL resource that guards a check: its service, or else this node.
     fn subject(&self, check: &HealthCheck) -> (Resource, String) {
         match check.service_name.as_str() {
             "" => (Resource::Node, self.config().node_name.clone()),
@@ -88,13 +90,14 @@ impl Agent {
         }
     }
 
-    /// The name of the service in whose place one with this id comes.
+    /// Returns the name of the service that a registration with this ID would replace.
     fn replaced_service(&self, id: &str) -> Option<String> {
         let services = self.local().services();
         services.values().find(|service| is_same(&service.id, id)).map(|service| service.service.clone())
     }
 
-    /// What the check is about in whose place one with this id comes. That of gossip is in the catalog alone.
+    /// Returns the ACL resource of the check that a registration with this ID would replace. The
+    /// Serf check is a special case because it exists only in the catalog.
     fn replaced_check(&self, id: &str) -> Option<(Resource, String)> {
         if is_same(id, SERF_CHECK) {
             return Some((Resource::Node, self.config().node_name.clone()));
@@ -103,14 +106,15 @@ impl Agent {
         checks.values().find(|check| is_same(&check.check_id, id)).map(|check| self.subject(check))
     }
 
-    /// A service may be registered by who may write its name, the name of the service that it replaces, that of the service
-    /// it stands in for, what the checks are about that its checks replace, and the same of its sidecar.
+    /// Authorizes a service registration. It needs write access to the service, any service it
+    /// replaces, the destination if it is a proxy, and the resources of any checks it replaces. The
+    /// same applies to its sidecar.
     ///
     /// # Errors
-    /// `Permission denied...`, and what is wrong with the sidecar.
+    /// Returns `Permission denied...`, or an error if the sidecar is invalid.
     pub fn check_service_register(&self, who: &Authorizer, registration: &ServiceRegistration) -> Result<()> {
         let mut parent = registration.clone();
-        // whatever port it gets
+        // The sidecar's port does not matter here.
         let sidecar = sidecar::take(&mut parent, 1..=1, &BTreeSet::new(), Some(1))?;
         // `with_ids` copies the ID and the name of a service into each of its checks.
         registration_limits::validate(&parent, sidecar.as_ref(), |_| 0)?;
@@ -133,29 +137,30 @@ impl Agent {
         replaced.map_or(Ok(()), |(resource, name)| who.check(resource, Access::Write, &name))
     }
 
-    /// A service may be changed by who may write its name.
+    /// Authorizes a change to a service, which needs write access to its name.
     ///
     /// # Errors
-    /// `Permission denied...`; 404 for an unknown id.
+    /// Returns `Permission denied...`, or 404 if the ID is unknown.
     pub fn check_service_update(&self, who: &Authorizer, id: &str) -> Result<()> {
         let service = self.local().service(id).ok_or_else(|| unknown_service(id))?;
         who.check(Resource::Service, Access::Write, &service.service)
     }
 
-    /// A check may be registered by who may write what it is about, and what the check is about that it replaces.
+    /// Authorizes a check registration. It needs write access to the service or node of the check
+    /// and of any check it replaces.
     ///
     /// # Errors
-    /// `Permission denied...`.
+    /// Returns `Permission denied...` if access is missing.
     pub fn check_check_register(&self, who: &Authorizer, check: &HealthCheck) -> Result<()> {
         self.check_replaced(who, &check.check_id)?;
         let (resource, name) = self.subject(check);
         who.check(resource, Access::Write, &name)
     }
 
-    /// A check may be changed by who may write what it is about.
+    /// Authorizes a change to a check, which needs write access to its service or node.
     ///
     /// # Errors
-    /// `Permission denied...`; 404 for an unknown id.
+    /// Returns `Permission denied...`, or 404 if the ID is unknown.
     pub fn check_check_update(&self, who: &Authorizer, id: &str) -> Result<()> {
         let check = self.local().check(id).ok_or_else(|| unknown_check(id))?;
         let (resource, name) = self.subject(&check);

@@ -1,4 +1,5 @@
-//! When the local state is compared with the catalog and pushed to it (`spec/semantics.md` 15.2).
+//! The anti-entropy loop, which schedules syncs of local state to the catalog (`spec/semantics.md`
+//! 15.2).
 
 use super::local::{Catalog, LocalState, SyncError};
 use rand::RngExt;
@@ -6,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Base times; each gets a random addition that grows with the cluster.
+/// Base sync intervals. Each gets jitter that grows with the cluster size.
 #[derive(Clone, Copy, Debug)]
 pub struct Timings {
-    /// Between full syncs.
+    /// Interval between full syncs.
     pub full: Duration,
-    /// After a failed full sync.
+    /// Delay before retrying a failed full sync.
     pub retry: Duration,
     /// Upper bound of the delay after a server became available.
     pub server_up: Duration,
@@ -23,7 +24,7 @@ impl Default for Timings {
     }
 }
 
-/// How much slower a cluster of this many members syncs: 1 up to 128, one more with every doubling.
+/// Returns the jitter multiplier for a cluster size: 1 up to 128 members, plus 1 per doubling.
 pub fn scale_factor(members: usize) -> u32 {
     match members {
         0..=128 => 1,
@@ -31,28 +32,28 @@ pub fn scale_factor(members: usize) -> u32 {
     }
 }
 
-/// Between zero and `bound` times the scale factor.
+/// Returns a random duration up to `bound` times the scale factor.
 fn stagger(bound: Duration, members: usize) -> Duration {
     (bound * scale_factor(members)).mul_f64(rand::rng().random::<f64>())
 }
 
-/// What the loop needs.
+/// The anti-entropy task.
 pub struct AntiEntropy {
-    /// The truth.
+    /// The agent's local state, which is the source of truth.
     pub local: Arc<LocalState>,
-    /// What is made to match it.
+    /// The catalog to sync to.
     pub catalog: Arc<dyn Catalog>,
     /// Changes when a server became available.
     pub server_up: watch::Receiver<u64>,
     /// Number of LAN members.
     pub members: Box<dyn Fn() -> usize + Send + Sync>,
-    /// Base times.
+    /// Base sync intervals.
     pub timings: Timings,
 }
 
 impl AntiEntropy {
-    /// Syncs for ever. Starts with a full sync; after a success changes are pushed as they come, after a failure it is tried
-    /// again later or when a server becomes available.
+    /// Runs the sync loop, starting with a full sync. After a success, changes are pushed as they
+    /// happen. A failed full sync is retried after a delay or when a server becomes available.
     pub async fn run(mut self) {
         let mut healthy = self.full_sync().await;
         let mut due = self.next_full(healthy);

@@ -1,14 +1,15 @@
-//! `auto_reload_config`: a changed configuration file reloads the agent (`spec/agent-config.md` 8).
+//! `auto_reload_config`: reloads the agent when a configuration file changes
+//! (`spec/agent-config.md` 8).
 
 use super::Agent;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Time between looks at the files; a change counts when the files have been still for this long.
+/// Polling interval. A change triggers a reload once the files have been stable for this long.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What changes when a file is written, replaced, made or removed.
+/// Inode, size and mtime of a file, or `None` if it does not exist.
 type Mark = Option<(u64, u64, i64, i64)>;
 
 fn mark(path: &Path) -> Mark {
@@ -20,12 +21,12 @@ fn marks(paths: &[PathBuf]) -> Vec<Mark> {
     paths.iter().map(|path| mark(path)).collect()
 }
 
-/// Tells a change that has ended from one under way and from none.
+/// Polls files for changes, with debouncing.
 struct Watcher {
     paths: Vec<PathBuf>,
-    /// The files as they were loaded.
+    /// Fingerprints at the last load.
     loaded: Vec<Mark>,
-    /// The files at the last look.
+    /// Fingerprints at the last poll.
     last: Vec<Mark>,
 }
 
@@ -35,14 +36,14 @@ impl Watcher {
         Watcher { paths, last: loaded.clone(), loaded }
     }
 
-    /// Watches these files; what is known of one stays known, so that no change since is missed.
+    /// Replaces the watched paths. Retains known fingerprints so that no change is missed.
     fn with_paths(self, paths: Vec<PathBuf>) -> Watcher {
         let before = |path: &PathBuf| self.paths.iter().position(|known| known == path).map(|at| self.loaded[at]);
         let loaded: Vec<Mark> = paths.iter().map(|path| before(path).unwrap_or_else(|| mark(path))).collect();
         Watcher { paths, last: loaded.clone(), loaded }
     }
 
-    /// Looks at the files; true when they have changed and are still now.
+    /// Polls the files and returns whether they have changed and are now stable.
     fn changed(&mut self) -> bool {
         let now = marks(&self.paths);
         let still = now == self.last;
@@ -52,7 +53,8 @@ impl Watcher {
 }
 
 impl Agent {
-    /// Files and directories that the configuration came from, with the certificates that it names.
+    /// Returns the configuration files and directories, and the certificate and key files they
+    /// name.
     fn watched_paths(&self) -> Vec<PathBuf> {
         let config = self.config();
         let tls = [&config.tls.internal_rpc, &config.tls.https, &config.tls.grpc];
@@ -65,7 +67,7 @@ impl Agent {
         paths
     }
 
-    /// Reloads whenever the files have changed; never returns.
+    /// Reloads the agent whenever the files change. Never returns.
     pub(super) async fn reload_on_change(self) {
         let mut watcher = Watcher::new(self.watched_paths());
         loop {
@@ -95,7 +97,7 @@ mod tests {
         let mut watcher = Watcher::new(vec![present.clone(), absent.clone()]);
         assert!(!watcher.changed(), "nothing happened");
         std::fs::write(&present, "other").expect("a file");
-        assert!(!watcher.changed(), "still under way");
+        assert!(!watcher.changed(), "not stable yet");
         assert!(watcher.changed());
         watcher.loaded = watcher.last.clone();
         assert!(!watcher.changed(), "loaded");

@@ -1,23 +1,23 @@
-//! What an agent prints before its log (`spec/cli.md` 10.4).
+//! The startup banner, printed before the log (`spec/cli.md` 10.4).
 
 use std::fmt::Write;
 use tribune_config::{RuntimeConfig, TlsProtocol};
 use tribune_types::version;
 
-/// Width of the label column, without the four spaces in front.
+/// Width of the label column, excluding the four leading spaces.
 const LABEL: usize = 18;
 
 fn min_version(tls: &TlsProtocol) -> &str {
     tls.tls_min_version.name()
 }
 
-/// `2025-08-13T16:46:12Z` as `2025-08-13 16:46:12 +0000 UTC`.
+/// Formats the build date like `2025-08-13 16:46:12 +0000 UTC`.
 fn build_date() -> String {
     let date = version::BUILD_DATE.trim_end_matches('Z').replace('T', " ");
     format!("{date} +0000 UTC")
 }
 
-/// The lines after `==> Starting Tribune agent...`.
+/// Renders the lines that follow `==> Starting Tribune agent...`.
 pub fn text(config: &RuntimeConfig, node_id: &str) -> String {
     let ports = &config.ports;
     let tls = &config.tls;

@@ -1,4 +1,5 @@
-//! How the agent's own duties reach the catalog: anti-entropy, aliased checks of other nodes, coordinates.
+//! Catalog access for the agent's background tasks: anti-entropy, alias checks of other nodes, and
+//! coordinate updates.
 
 use super::local::{Catalog, LocalState};
 use super::{Agent, Inner};
@@ -16,9 +17,9 @@ use tribune_types::{
     Coordinate, DeregisterRequest, Error, GoDuration, Index, NodeCoordinate, QueryOptions, RegisterRequest, Result,
 };
 
-/// The catalog behind an agent.
+/// A [`Catalog`] that calls the servers through an agent.
 pub struct ServerCatalog {
-    /// The agent that reaches it.
+    /// The agent that makes the RPCs.
     pub agent: Agent,
 }
 
@@ -37,16 +38,16 @@ impl Catalog for ServerCatalog {
     }
 }
 
-/// What alias checks see. It does not keep the agent alive: the agent owns the checks.
+/// The data source for alias checks. Holds a weak reference because the agent owns the checks.
 pub(super) struct LocalAlias {
     pub agent: Weak<Inner>,
     pub local: Arc<LocalState>,
 }
 
-/// Oldest answer about another node.
+/// Maximum staleness of reads about another node.
 const ALIAS_MAX_STALE: GoDuration = GoDuration::secs(15);
 
-/// Longest wait for a change on another node.
+/// Wait time of blocking queries about another node.
 const ALIAS_WAIT: GoDuration = GoDuration::secs(60);
 
 fn aliased(checks: &[Arc<tribune_types::HealthCheck>]) -> Vec<AliasedCheck> {
@@ -111,12 +112,13 @@ impl AliasSource for LocalAlias {
 }
 
 impl Agent {
-    /// The agent's own network coordinate.
+    /// Returns this agent's network coordinate.
     pub fn coordinate(&self) -> Coordinate {
         self.lan().coordinate()
     }
 
-    /// Sends the own coordinate, as often as the whole cluster can bear (`spec/semantics.md` 16.1).
+    /// Periodically sends this agent's coordinate to the servers. The interval grows with the
+    /// cluster to bound the total update rate (`spec/semantics.md` 16.1).
     pub(super) async fn send_coordinates(self) {
         loop {
             let config = self.config();

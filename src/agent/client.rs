@@ -1,4 +1,5 @@
-//! A client agent's way to the servers of its datacenter (`spec/semantics.md` 11.3, `spec/rpc.md` 8).
+//! The RPC client that a client agent uses to call its servers (`spec/semantics.md` 11.3,
+//! `spec/rpc.md` 8).
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -13,13 +14,13 @@ use tribune_server::{Answer, AnyRead, Body, SingleFlight};
 use tribune_types::requests::Request;
 use tribune_types::{Error, Result};
 
-/// A read that is asked again after this time waits only for the rest of its own.
+/// A blocking query that is retried after this long waits only for its remaining time.
 const RESUMED: Duration = Duration::from_secs(1);
 
-/// What is left at least; none at all would mean the default.
+/// Minimum remaining wait time, because zero would select the default.
 const SHORTEST_WAIT: Duration = Duration::from_millis(10);
 
-/// Calls go to the head of a list of servers; equal blocking reads share one call.
+/// Sends RPCs to the first server in its list. Identical blocking queries share one call.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -33,13 +34,13 @@ struct Inner {
 }
 
 impl Client {
-    /// A client that calls these servers.
+    /// Creates a client for the given servers.
     pub fn new(datacenter: &str, servers: Servers, connections: Connections) -> Client {
         let datacenter = datacenter.to_owned();
         Client { inner: Arc::new(Inner { datacenter, servers, connections, shared_calls: SingleFlight::default() }) }
     }
 
-    /// A client with the limits of a configuration and no servers yet.
+    /// Creates a client with the configured limits and an empty server list.
     pub(super) fn of(config: &RuntimeConfig, security: Arc<dyn Security>) -> Client {
         let connections = ConnectionSettings {
             source: config.bind_addr.filter(|address| !address.is_unspecified()),
@@ -49,20 +50,21 @@ impl Client {
         Client::new(&config.datacenter, Servers::new(call_settings(config)), Connections::new(connections))
     }
 
-    /// The servers of the datacenter.
+    /// Returns the datacenter's server list.
     pub fn servers(&self) -> &Servers {
         &self.inner.servers
     }
 
-    /// The connections to them.
+    /// Returns the connection pool.
     pub fn connections(&self) -> &Connections {
         &self.inner.connections
     }
 
-    /// Calls a method on a server. Servers want to be told the datacenter, even if it is their own.
+    /// Calls a method on a server. Fills in the datacenter, which servers require even if it is
+    /// their own.
     ///
     /// # Errors
-    /// `No known Consul servers`, or the refusal.
+    /// Returns `No known Consul servers` or the server's error.
     pub async fn call<M: Method>(&self, mut args: M::Args) -> Result<M::Reply> {
         if let Some(datacenter) = args.datacenter_mut().filter(|datacenter| datacenter.is_empty()) {
             datacenter.clone_from(&self.inner.datacenter);
@@ -70,10 +72,11 @@ impl Client {
         self.inner.servers.call::<M>(&self.inner.connections, &args).await
     }
 
-    /// Makes a snapshot exchange with the first server; an archive cannot be sent twice, so there is one attempt.
+    /// Saves or restores a snapshot through the first server. There are no retries, because the
+    /// archive stream cannot be replayed.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// Returns the same errors as [`Client::call`].
     pub fn snapshot<'a>(
         &'a self,
         request: &'a SnapshotRequest,
@@ -92,11 +95,10 @@ impl Client {
         })
     }
 
-    /// Answers a read. Equal ones that wait for a change share one call, unless they have to be consistent with everything
-    /// before them.
+    /// Executes a read. Identical blocking queries share one call unless they use consistent mode.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// Returns the same errors as [`Client::call`].
     pub fn ask(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
         Box::pin(async move {
             if let Some(datacenter) = read.datacenter_mut().filter(|datacenter| datacenter.is_empty()) {
@@ -132,7 +134,7 @@ impl Client {
     }
 }
 
-/// How the agent may call servers.
+/// Returns the configured RPC timeouts and rate limit.
 pub(super) fn call_settings(config: &RuntimeConfig) -> CallSettings {
     CallSettings {
         hold: config.performance.rpc_hold_timeout.to_std(),

@@ -1,4 +1,4 @@
-//! Who may connect to whom in the mesh (`spec/mesh.md` 7, 8.2).
+//! Authorizes service mesh connections against intentions (`spec/mesh.md` 7, 8.2).
 
 use super::Agent;
 use tribune_config::DefaultPolicy;
@@ -9,10 +9,11 @@ use tribune_types::requests::DcRequest;
 use tribune_types::{ErrorKind, QueryOptions, Result};
 
 impl Agent {
-    /// Whether a service with this identity may connect to another one, and why. What is decided request by request is no yes.
+    /// Returns whether `source` may connect to `target`, and the reason. An L7 intention counts as
+    /// a denial, since it is decided per request.
     ///
     /// # Errors
-    /// The servers cannot be asked, or this token may not read the intentions.
+    /// Returns an error if the servers are unreachable or the token cannot read the intentions.
     pub async fn may_connect(&self, domain: &str, source: &str, target: &str, token: String) -> Result<(bool, String)> {
         let peer = self.peer_of(domain, &token).await?;
         let request = IntentionQueryRequest {
@@ -32,7 +33,8 @@ impl Agent {
         Ok((open, reason.to_owned()))
     }
 
-    /// The peer whose trust domain this is; empty for that of this cluster, and for one that nobody has.
+    /// Returns the name of the peer with this trust domain, or an empty string for the local or an
+    /// unknown domain.
     async fn peer_of(&self, domain: &str, token: &str) -> Result<String> {
         let query = QueryOptions { token: token.to_owned(), ..QueryOptions::default() };
         let found = self.mesh_peers(query).await?;
@@ -41,7 +43,8 @@ impl Agent {
         Ok(known.map(|peer| peer.name.clone()).unwrap_or_default())
     }
 
-    /// What proxies have to know of other clusters; none from servers of another make, who keep it to themselves.
+    /// Returns the peer data that proxies need, or `None` from Consul servers, which do not have
+    /// this RPC.
     pub(super) async fn mesh_peers(&self, query: QueryOptions) -> Result<Option<Shared<IndexedMeshPeers>>> {
         match self.cached::<InternalMeshPeers>(DcRequest { query, ..DcRequest::default() }).await {
             Err(error) if error.is(ErrorKind::UnknownMethod) => Ok(None),
@@ -49,7 +52,7 @@ impl Agent {
         }
     }
 
-    /// Whether services may call each other when no intention is about them, and why.
+    /// Returns whether connections are allowed when no intention matches, and the reason.
     pub fn is_open_by_default(&self) -> (bool, &'static str) {
         let config = self.config();
         if !config.default_intention_policy.is_empty() {

@@ -1,5 +1,6 @@
-//! The data directory of an agent: made and locked at start, with the node id and the mark that guards a server's return
-//! (`spec/agent-config.md` 5, `spec/semantics.md` 12.4).
+//! The agent's data directory: creation and locking at startup, the node ID, and the server
+//! metadata that guards against unsafe rejoins (`spec/agent-config.md` 5, `spec/semantics.md`
+//! 12.4).
 
 use super::persist::write_file;
 use nix::fcntl::{Flock, FlockArg};
@@ -15,7 +16,7 @@ const NODE_ID: &str = "node-id";
 const LOCK: &str = ".lock";
 const SERVER_METADATA: &str = "server_metadata.json";
 
-/// What agents keep in their directory, tokens and keys among it. Other files there are somebody else's.
+/// Entries that belong to the agent. Some contain tokens and keys. Other files are left alone.
 const KEPT: [&str; 11] = [
     LOCK,
     NODE_ID,
@@ -30,13 +31,13 @@ const KEPT: [&str; 11] = [
     "proxies",
 ];
 
-/// An agent's hold on its data directory; another agent cannot take it while this lives.
+/// An exclusive lock on the data directory, released on drop.
 pub struct DataDir {
     path: PathBuf,
     _lock: Flock<File>,
 }
 
-/// A failure that names the path, the system's reason and what to do.
+/// Builds an I/O error message with the path, the cause and a suggested fix.
 fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Error {
     let user = nix::unistd::geteuid();
     let advice = match error.kind() {
@@ -51,11 +52,11 @@ fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Error {
 }
 
 impl DataDir {
-    /// Makes the directory when it is missing, proves that it can be written to, locks it, and takes what an agent keeps there
-    /// away from other users.
+    /// Creates the directory if necessary, checks that it is writable, locks it, and restricts the
+    /// agent's files to their owner.
     ///
     /// # Errors
-    /// What is in the way: no permission, a read-only file system, another agent.
+    /// Returns an error if the directory is not writable or another agent has locked it.
     pub fn open(path: &Path) -> Result<DataDir> {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
         made.map_err(|error| cannot("create data_dir", path, &error))?;
@@ -70,28 +71,31 @@ impl DataDir {
         })?;
         for kept in KEPT.map(|name| path.join(name)) {
             if let Err(error) = keep_to_owner(&kept) {
-                tracing::warn!(target: "agent", path = %kept.display(), error = %error, "others may be able to read it");
+                tracing::warn!(target: "agent", path = %kept.display(), error = %error, "failed to restrict permissions, other users may be able to read this path");
             }
         }
         Ok(DataDir { path: path.to_owned(), _lock: lock })
     }
 
-    /// The mark of a server's presence, if it can be read.
+    /// Returns the server metadata, if it is readable.
     fn presence(&self) -> Option<ServerMetadata> {
         serde_json::from_slice(&fs::read(self.path.join(SERVER_METADATA)).ok()?).ok()
     }
 
-    /// There is the raft log of a server. While it is written anew it has the other name for an instant.
+    /// Returns whether a Raft log exists. It is briefly named `log.old` while being rewritten.
     fn has_log(&self) -> bool {
         ["log", "log.old"].iter().any(|name| self.path.join("raft").join(name).exists())
     }
 
-    /// The node id: the configured one, else the stored one, else a new one that is stored. The log of a server belongs to its id: under
-    /// another one it has no vote and never a leader. So where the file is lost the mark of its presence tells the id.
+    /// Returns the configured node ID, or else the stored one, or else generates and stores one.
+    ///
+    /// A Raft log is tied to its server's ID: under another ID the server has no vote and never
+    /// gets a leader. If the ID file is lost, the ID is therefore recovered from the server
+    /// metadata.
     ///
     /// # Errors
-    /// `specified NodeID is invalid: ...`, `NodeID in <file> is invalid: ...`, that the log belongs to another id, or that the file cannot be
-    /// written.
+    /// Returns an error if the configured or stored ID is invalid, the Raft log belongs to another
+    /// ID, or the file cannot be written.
     pub fn node_id(&self, configured: &str, random: bool) -> Result<String> {
         let path = self.path.join(NODE_ID);
         if !configured.is_empty() {
@@ -123,25 +127,26 @@ impl DataDir {
         Ok(id)
     }
 
-    /// The id that stood in a file that is empty or gone, or a new one where nothing depends on the old one.
+    /// Recovers the node ID when its file is empty or missing, or generates one if nothing depends
+    /// on the old ID.
     fn lost_node_id(&self, path: &Path, random: bool) -> Result<String> {
         let shown = path.display();
         if let Some(id) = self.presence().and_then(|presence| valid_id(&presence.node_id).ok()) {
             tracing::warn!(
                 target: "agent", path = %shown, id,
-                "the node id is lost, and written again as the one to which the raft log belongs; the copy of another server \
-                 wants an empty data_dir"
+                "the node ID file was lost, restoring the ID that owns the Raft log; if this data_dir was copied from \
+                 another server, start with an empty one"
             );
             return Ok(id);
         }
         if self.has_log() {
             return Err(Error::new(format!(
-                "{shown} is empty or gone, and the raft log beside it belongs to the id that stood in it: write that id into the file \
-                 ('operator raft list-peers' on another server names it), or delete {} to let this server join as a new one",
+                "{shown} is empty or missing, but the Raft log belongs to the ID it contained: write that ID to the file \
+                 ('operator raft list-peers' on another server shows it), or delete {} to let this server join as a new one",
                 self.path.display()
             )));
         }
-        tracing::warn!(target: "agent", path = %shown, "the file of the node id is empty, the node gets a new id");
+        tracing::warn!(target: "agent", path = %shown, "the node ID file is empty, generating a new ID");
         Ok(new_node_id(random))
     }
 
@@ -149,11 +154,11 @@ impl DataDir {
         write_file(path, id.as_bytes(), true).map_err(|error| cannot("write NodeID to disk at", path, &error))
     }
 
-    /// Refuses the directory of a server of another make: its log cannot be read here, and starting beside it would begin an
-    /// empty cluster that takes its place.
+    /// Rejects the data directory of a Consul server. Tribune cannot read its Raft log and would
+    /// otherwise start an empty cluster in its place.
     ///
     /// # Errors
-    /// The file that was found, and the way to bring its state over.
+    /// Returns an error that names the log file and explains how to migrate.
     pub fn check_foreign_log(&self) -> Result<()> {
         let raft = self.path.join("raft");
         let foreign = ["raft.db", "wal"].map(|name| raft.join(name)).into_iter().find(|path| path.exists());
@@ -167,16 +172,16 @@ impl DataDir {
         }
     }
 
-    /// Refuses a server that had a log and has none any more: it would vote without knowing how it voted before, and miss what it had
-    /// acknowledged.
+    /// Rejects a server whose Raft log has disappeared, because it has lost its past votes and the
+    /// entries it acknowledged.
     ///
     /// # Errors
-    /// What is missing, and how the server comes back.
+    /// Returns an error that names the missing path and explains how to recover.
     pub fn check_lost_log(&self) -> Result<()> {
         match self.presence() {
             Some(presence) if presence.has_log && !self.has_log() => Err(Error::new(format!(
-                "{} is gone, and with it what this server had acknowledged: bring it back, or move {} away and start again; other \
-                 servers send it everything, and without others the newest snapshot archive is to be restored",
+                "{} is missing, so this server has lost writes that it acknowledged: restore it, or move {} away and restart to \
+                 replicate from the other servers. If there are none, restore the latest snapshot",
                 self.path.join("raft/log").display(),
                 self.path.display()
             ))),
@@ -184,10 +189,11 @@ impl DataDir {
         }
     }
 
-    /// Returns whether this server was offline for longer than `max_age`. If the mark is corrupt, its modification time counts.
+    /// Returns whether this server was offline for longer than `max_age`. If the metadata file is
+    /// corrupt, its modification time is used.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn was_offline_longer_than(&self, max_age: GoDuration, now: SystemTime) -> Result<bool> {
         let path = self.path.join(SERVER_METADATA);
         let found = fs::read(&path).and_then(|text| Ok((text, fs::metadata(&path)?.modified()?)));
@@ -200,17 +206,18 @@ impl DataDir {
             Ok(metadata) => metadata.last_seen_unix,
             Err(error) => {
                 let shown = path.display();
-                tracing::warn!(target: "agent", path = %shown, error = %error, "unreadable, the time of the file counts instead");
+                tracing::warn!(target: "agent", path = %shown, error = %error, "server metadata is corrupt, using its modification time");
                 unix_secs(written)
             }
         };
         Ok(unix_secs(now).saturating_sub(last_seen) > max_age.0 / 1_000_000_000)
     }
 
-    /// Marks that the server is here; done at start and every hour. A full disk keeps no server from answering what it knows.
+    /// Records when the server was last running. A full disk is only logged, so that the server can
+    /// still serve reads.
     ///
     /// # Errors
-    /// That the file cannot be written for another reason.
+    /// Returns an error if the file cannot be written for any other reason.
     pub fn mark_presence(&self, node_id: &str, now: SystemTime) -> Result<()> {
         match write_presence(&self.path, node_id, now) {
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
@@ -222,35 +229,35 @@ impl DataDir {
     }
 }
 
-/// Writes the mark of [`DataDir::mark_presence`].
+/// Writes the server metadata file. This happens at startup and every hour.
 ///
 /// # Errors
-/// That the file cannot be written.
+/// Returns an error if the file cannot be written.
 pub fn write_presence(data_dir: &Path, node_id: &str, now: SystemTime) -> std::io::Result<()> {
     let has_log = data_dir.join("raft/log").exists();
     let metadata = ServerMetadata { last_seen_unix: unix_secs(now), node_id: node_id.to_owned(), has_log };
-    let text = serde_json::to_vec(&metadata).expect("a number and a text are JSON");
+    let text = serde_json::to_vec(&metadata).expect("metadata is serializable");
     write_file(&data_dir.join(SERVER_METADATA), &text, true)
 }
 
-/// The mark of a server's presence.
+/// The contents of `server_metadata.json`.
 #[derive(Serialize, Deserialize)]
 struct ServerMetadata {
     last_seen_unix: i64,
-    /// A second copy of the node id; the reference has none and passes over it.
+    /// A backup of the node ID. Consul does not write this field and ignores it.
     #[serde(default)]
     node_id: String,
-    /// There was a raft log.
+    /// Whether a Raft log existed.
     #[serde(default)]
     has_log: bool,
 }
 
-/// Whether a crash has left nothing of a file's content: no bytes, or zeros.
+/// Returns whether a file holds only zeros or whitespace, as a crash can leave it.
 pub(crate) fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace())
 }
 
-/// Takes the rights of everybody but the owner from a file, or a directory and all in it. Links are not followed.
+/// Recursively removes group and other permissions. Does not follow symlinks.
 fn keep_to_owner(path: &Path) -> std::io::Result<()> {
     let found = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
@@ -273,7 +280,8 @@ fn unix_secs(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
 }
 
-/// A new node id: random, or derived from the host so that it survives a lost data directory.
+/// Generates a node ID, either randomly or from the host ID so that it survives loss of the data
+/// directory.
 pub fn new_node_id(random: bool) -> String {
     match host_id().filter(|_| !random) {
         Some(host) => {
@@ -285,17 +293,17 @@ pub fn new_node_id(random: bool) -> String {
     }
 }
 
-/// The machine's id as a UUID: that of the board, else of the installation.
+/// Returns the host's UUID: the DMI product UUID, or else the machine ID, or else the boot ID.
 pub fn host_id() -> Option<String> {
     let files = ["/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id"];
     let ids = files.into_iter().filter_map(|file| fs::read_to_string(file).ok());
     ids.filter_map(|text| uuid::Uuid::parse_str(text.trim()).ok()).map(|id| id.to_string()).next()
 }
 
-/// A configured or stored id, in lower case.
+/// Validates a node ID and converts it to lowercase.
 ///
 /// # Errors
-/// The reference's words for what is not a UUID.
+/// Returns Consul's error message if the ID is not a UUID.
 pub fn valid_id(text: &str) -> Result<String> {
     let text = text.to_lowercase();
     if text.len() != 36 {
@@ -345,9 +353,9 @@ mod tests {
         let empty = |name: &str, zeros: usize| fs::write(data.path.join(name), vec![0; zeros]).expect("written");
         let id = data.node_id("", true).expect("a new id");
         empty(NODE_ID, 0);
-        let other = data.node_id("", true).expect("another id, which nothing minds");
+        let other = data.node_id("", true).expect("a new ID, since there is no Raft log");
         assert_ne!(other, id);
-        // a server's log belongs to its id
+        // A Raft log is tied to its server's ID.
         fs::create_dir_all(data.path.join("raft/log")).expect("made");
         data.mark_presence(&other, SystemTime::now()).expect("written");
         for zeros in [0, 36] {
@@ -361,7 +369,7 @@ mod tests {
         let late = SystemTime::now() + week.to_std() + Duration::from_secs(60);
         assert_eq!(data.was_offline_longer_than(week, late), Ok(true), "the modification time counts");
         empty(NODE_ID, 0);
-        let error = data.node_id("", true).expect_err("nobody knows the id").text;
+        let error = data.node_id("", true).expect_err("the ID is unrecoverable").text;
         assert!(error.contains("node-id is empty") && error.contains("or delete "), "{error}");
     }
 
@@ -379,12 +387,12 @@ mod tests {
         let other = "adf4238a-882b-9ddc-4a9d-5b6758e4159e";
         let error = data.node_id(other, true).expect_err("another id").text;
         assert!(error.contains(&format!("belongs to {id}")), "{error}");
-        assert_eq!(data.node_id("", true), Ok(id), "it is kept");
+        assert_eq!(data.node_id("", true), Ok(id), "the ID is unchanged");
         fs::rename(data.path.join("raft/log"), data.path.join("raft/log.old")).expect("renamed");
-        assert_eq!(data.check_lost_log(), Ok(()), "it is being written anew");
+        assert_eq!(data.check_lost_log(), Ok(()), "the log is being rewritten");
         fs::remove_dir_all(data.path.join("raft")).expect("removed");
         let error = data.check_lost_log().expect_err("it had one").text;
-        assert!(error.contains("raft/log is gone"), "{error}");
+        assert!(error.contains("raft/log is missing"), "{error}");
     }
 
     #[test]
@@ -397,7 +405,7 @@ mod tests {
         }
         let set =
             |name: &str, mode| fs::set_permissions(path.join(name), fs::Permissions::from_mode(mode)).expect("set");
-        let mode = |name: &str| fs::metadata(path.join(name)).expect("there").permissions().mode() & 0o777;
+        let mode = |name: &str| fs::metadata(path.join(name)).expect("file exists").permissions().mode() & 0o777;
         for (name, open) in
             [("raft", 0o755), ("raft/log", 0o775), ("raft/log/db", 0o644), ("node-id", 0o664), ("notes", 0o644)]
         {
@@ -405,7 +413,7 @@ mod tests {
         }
         DataDir::open(&path).expect("opened");
         assert_eq!(["raft", "raft/log", "raft/log/db", "node-id", LOCK].map(mode), [0o700, 0o700, 0o600, 0o600, 0o600]);
-        assert_eq!(mode("notes"), 0o644, "a file of somebody else stays as it is");
+        assert_eq!(mode("notes"), 0o644, "unrelated files are unchanged");
     }
 
     #[test]
@@ -431,7 +439,7 @@ mod tests {
             let error = data.check_foreign_log().expect_err("not ours");
             assert!(error.text.contains(&format!("raft/{name} is the log of a Consul server")), "{error}");
             fs::create_dir(raft.join("log")).expect("made");
-            assert_eq!(data.check_foreign_log(), Ok(()), "one that already is ours may keep the old file");
+            assert_eq!(data.check_foreign_log(), Ok(()), "Consul's log is ignored next to Tribune's");
         }
     }
 
@@ -441,7 +449,7 @@ mod tests {
         let data = open(&directory);
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let week = GoDuration::secs(7 * 24 * 3600);
-        assert_eq!(data.was_offline_longer_than(week, now), Ok(false), "a new server has no mark");
+        assert_eq!(data.was_offline_longer_than(week, now), Ok(false), "a new server has no metadata");
         data.mark_presence("", now).expect("written");
         assert_eq!(data.was_offline_longer_than(week, now + week.to_std()), Ok(false));
         assert_eq!(data.was_offline_longer_than(week, now + week.to_std() + Duration::from_secs(1)), Ok(true));

@@ -1,4 +1,5 @@
-//! The settings in force as `/v1/agent/self` shows them: the reference's names, sorted, without secrets.
+//! The `DebugConfig` object of `/v1/agent/self`: the effective configuration under Consul's names,
+//! sorted, with secrets redacted.
 
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -7,7 +8,7 @@ use tribune_config::{ListenAddr, RuntimeConfig, TlsProtocol};
 
 const HIDDEN: &str = "hidden";
 
-/// Parts of names whose values are secrets.
+/// Settings whose name contains one of these are redacted.
 const SECRET_WORDS: [&str; 4] = ["Token", "Secret", "Password", "EncryptKey"];
 
 fn shown(value: impl Display) -> Value {
@@ -34,7 +35,7 @@ fn texts<T: Display>(items: &[T]) -> Value {
     items.iter().map(ToString::to_string).collect()
 }
 
-/// What one port does with TLS.
+/// Renders the TLS settings of one protocol.
 fn tls(port: &TlsProtocol) -> Value {
     json!({
         "CAFile": port.ca_file,
@@ -49,7 +50,7 @@ fn tls(port: &TlsProtocol) -> Value {
     })
 }
 
-/// The document: the settings that are shown as they were given, and what was made of the others.
+/// Builds the document from the settings as configured and the values derived from them.
 pub fn document(config: &RuntimeConfig, node_id: &str) -> Value {
     let mut document = config.shown();
     document.extend(made(config, node_id).into_iter().map(|(name, value)| (name.to_owned(), value)));

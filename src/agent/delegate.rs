@@ -1,4 +1,4 @@
-//! Where the server methods of an agent go: to the server in its process, or to one of those that gossip knows.
+//! Routes the agent's RPCs to its embedded server, or to a server discovered through gossip.
 
 use super::Agent;
 use super::client::Client;
@@ -14,12 +14,12 @@ use tribune_types::{Error, QueryMeta, Result};
 static CLIENT_RPC: metrics::Counter = metrics::Counter::new("client.rpc");
 static CLIENT_RPC_FAILED: metrics::Counter = metrics::Counter::new("client.rpc.failed");
 
-/// Counts a refusal of the own server; calls over the network are counted where they are made.
+/// Counts an error from the embedded server. The RPC client counts its own errors.
 fn count_failure(_: &Error) {
     CLIENT_RPC_FAILED.add(1);
 }
 
-/// Serves the methods that the agent does not serve itself.
+/// The target of the agent's RPCs.
 #[derive(Clone)]
 pub enum Delegate {
     /// The server in this process.
@@ -29,7 +29,7 @@ pub enum Delegate {
 }
 
 impl Agent {
-    /// The server in this process, if the agent is one.
+    /// Returns the embedded server, or `None` on a client agent.
     pub fn server(&self) -> Option<&Server> {
         match &self.inner.delegate {
             Delegate::Server(server) => Some(server),
@@ -37,12 +37,12 @@ impl Agent {
         }
     }
 
-    /// Where the server methods go.
+    /// Returns the target of the agent's RPCs.
     pub fn delegate(&self) -> &Delegate {
         &self.inner.delegate
     }
 
-    /// How the audit log names the owner of a secret.
+    /// Returns the identity that the audit log records for a token secret.
     pub fn accessor<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, String> {
         Box::pin(async move { tribune_server::audit::owner(self.resolve(secret).await) })
     }
@@ -50,7 +50,7 @@ impl Agent {
     /// Calls a server method.
     ///
     /// # Errors
-    /// The endpoint's refusal, or `No known Consul servers`.
+    /// Returns the endpoint's error, or `No known Consul servers`.
     pub async fn call<M: Endpoint>(&self, args: M::Args) -> Result<M::Reply> {
         CLIENT_RPC.add(1);
         match self.delegate() {
@@ -59,10 +59,10 @@ impl Agent {
         }
     }
 
-    /// Answers a read; equal ones share one evaluation and one body.
+    /// Executes a type-erased read. Identical reads share one evaluation and one body.
     ///
     /// # Errors
-    /// Like [`Agent::call`].
+    /// Returns the same errors as [`Agent::call`].
     pub fn ask(&self, read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
         CLIENT_RPC.add(1);
         match self.delegate() {
@@ -71,7 +71,7 @@ impl Agent {
         }
     }
 
-    /// See [`Server::answer_standing`]. A client agent cannot tell whether an answer still stands.
+    /// See [`Server::answer_standing`]. Always `None` on a client agent, which cannot revalidate.
     pub fn answer_standing(&self, read: &dyn AnyRead) -> Option<(Answer<Body>, Standing)> {
         self.server()?.answer_standing(read).inspect(|_| CLIENT_RPC.add(1))
     }
@@ -81,26 +81,27 @@ impl Agent {
         self.server()?.repeat(standing).inspect(|_| CLIENT_RPC.add(1))
     }
 
-    /// Calls a read method and encodes its answer; equal reads share one evaluation and one body.
+    /// Calls a read method and encodes the reply. Identical reads share one evaluation and one
+    /// body.
     ///
     /// # Errors
-    /// Like [`Agent::call`].
+    /// Returns the same errors as [`Agent::call`].
     pub async fn call_encoded<M: ReadEndpoint>(&self, args: M::Args, encoding: &Encoding<M::Reply>) -> Result<Encoded> {
         Ok(self.ask(any_read::encoded::<M>(args, encoding)).await?.map(Body::into_bytes))
     }
 
-    /// Calls a read method; equal reads share one evaluation and one reply.
+    /// Calls a read method. Identical reads share one evaluation and one reply.
     ///
     /// # Errors
-    /// Like [`Agent::call`].
+    /// Returns the same errors as [`Agent::call`].
     pub async fn call_shared<M: ReadEndpoint>(&self, args: M::Args) -> Result<Shared<M::Reply>> {
         Ok(self.ask(any_read::typed::<M>(args)).await?.map(Body::into_reply))
     }
 
-    /// Makes a snapshot exchange; for a restore `archive` is the archive. The datacenter of the request must be filled in.
+    /// Saves a snapshot, or restores one from `archive`. The request's datacenter must be set.
     ///
     /// # Errors
-    /// The refusal, or `No known Consul servers`.
+    /// Returns the server's error, or `No known Consul servers`.
     pub fn snapshot(&self, request: SnapshotRequest, archive: Archive) -> BoxFuture<'_, Result<SnapshotReply>> {
         Box::pin(async move {
             CLIENT_RPC.add(1);

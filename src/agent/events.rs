@@ -1,5 +1,5 @@
-//! User events (`spec/semantics.md` 18, `spec/gossip.md` 6.6): their form on the gossip wire, whom they are for, and the last
-//! ones that this agent saw.
+//! User events (`spec/semantics.md` 18, `spec/gossip.md` 6.6): the gossip encoding, node and
+//! service filters, and the buffer of recent events.
 
 use super::{Agent, Delegate};
 use bytes::Bytes;
@@ -12,19 +12,19 @@ use tribune_filter::go_regex;
 use tribune_gossip::UserEvent;
 use tribune_types::{Blob, Error, NodeService, Result, msgpack};
 
-/// Events that are remembered.
+/// Capacity of the buffer of recent events.
 const REMEMBERED: usize = 256;
 
 /// Version of the event format.
 pub const VERSION: u8 = 1;
 
-/// What the gossip name of an event begins with.
+/// Prefix of a user event's name in gossip.
 const PREFIX: &str = "consul:event:";
 
 /// The gossip event that each new leader sends.
 pub(super) const NEW_LEADER: &str = "consul:new-leader";
 
-/// The event that starts a remote execution; it is never remembered.
+/// The event that starts a remote execution. It is never buffered.
 const REMOTE_EXEC: &str = "_rexec";
 
 /// A user event.
@@ -34,9 +34,9 @@ pub struct Event {
     /// A UUID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Name.
+    /// The event's name.
     pub name: String,
-    /// What comes with it.
+    /// Opaque data supplied by the sender.
     pub payload: Blob,
     /// Regular expression of node names; empty for all.
     pub node_filter: String,
@@ -46,12 +46,12 @@ pub struct Event {
     pub tag_filter: String,
     /// Version of the format.
     pub version: u8,
-    /// Lamport time at which gossip carried it; 0 before.
+    /// Lamport time of the gossip message, or 0 if the event has not been sent yet.
     #[serde(rename = "LTime")]
     pub time: u64,
 }
 
-/// An event on the gossip wire.
+/// The gossip encoding of an event.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Wire {
@@ -65,7 +65,7 @@ struct Wire {
     v: u8,
 }
 
-/// A string or byte string in newer msgpack, which events use and the rest of the wire does not.
+/// Writes a str or bin value in the newer MessagePack format, which only events use.
 fn put(out: &mut Vec<u8>, bytes: &[u8], short: Option<u8>, markers: [u8; 3]) {
     match (bytes.len(), short) {
         (length @ 0..32, Some(short)) => out.push(short | length as u8),
@@ -86,19 +86,19 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
     put(out, text.as_bytes(), Some(0xa0), [0xd9, 0xda, 0xdb]);
 }
 
-/// Reads the payload of an event and what it says about whom it is for, for `tribune_fuzzing`.
+/// Fuzz entry point for `tribune_fuzzing`: decodes an event and evaluates its filters.
 #[doc(hidden)]
 pub fn fuzz(payload: &[u8]) {
     let Ok(event) = Event::decode(payload, 1) else { return };
-    let again = Event::decode(&event.encode(), 1).expect("what was encoded is read");
-    assert_eq!(again, event, "an event changes on its way");
+    let again = Event::decode(&event.encode(), 1).expect("encoded event decodes");
+    assert_eq!(again, event, "event does not round-trip");
     if event.validate().is_ok() {
         let _ = event.is_for("n1", &BTreeMap::new());
     }
 }
 
 impl Event {
-    /// Its form on the gossip wire.
+    /// Encodes the event for gossip.
     pub fn encode(&self) -> Vec<u8> {
         let mut fields = 0;
         let mut out = vec![0];
@@ -125,7 +125,7 @@ impl Event {
         out
     }
 
-    /// Reads the form on the gossip wire.
+    /// Decodes an event received through gossip.
     fn decode(payload: &[u8], time: u64) -> Result<Event, msgpack::Error> {
         let Wire { id, n, nf, p, sf, tf, v } = msgpack::from_slice(payload)?;
         Ok(Event { id, name: n, payload: p, node_filter: nf, service_filter: sf, tag_filter: tf, version: v, time })
@@ -134,7 +134,7 @@ impl Event {
     /// Checks the filters.
     ///
     /// # Errors
-    /// `Cannot provide tag filter without service filter`, or `Invalid node filter: ...` and the like.
+    /// Returns an error if a filter is invalid, or there is a tag filter without a service filter.
     pub fn validate(&self) -> Result<()> {
         if !self.tag_filter.is_empty() && self.service_filter.is_empty() {
             return Err(Error::new("Cannot provide tag filter without service filter"));
@@ -142,7 +142,7 @@ impl Event {
         self.patterns().map(drop)
     }
 
-    /// Its filters: node, service, tag.
+    /// Compiles the node, service and tag filters.
     fn patterns(&self) -> Result<[regex::Regex; 3]> {
         let pattern = |name: &str, filter: &str| {
             go_regex::compile(filter).map_err(|reason| Error::new(format!("Invalid {name} filter: {reason}")))
@@ -154,10 +154,10 @@ impl Event {
         ])
     }
 
-    /// The event is for this node with these services by id.
+    /// Returns whether the filters match a node and its services, which are keyed by ID.
     ///
     /// # Errors
-    /// A filter is no regular expression.
+    /// Returns an error if a filter is not a valid regular expression.
     fn is_for(&self, node: &str, services: &BTreeMap<String, Arc<NodeService>>) -> Result<bool> {
         let [node_filter, service_filter, tag_filter] = self.patterns()?;
         let tagged = |service: &NodeService| {
@@ -167,14 +167,14 @@ impl Event {
         Ok(node_filter.is_match(node) && (self.service_filter.is_empty() || served()))
     }
 
-    /// Index of a list that ends with this event.
+    /// Returns the blocking query index of a list that ends with this event.
     fn index(&self) -> u64 {
         let (high, low) = self.id.parse::<uuid::Uuid>().unwrap_or_default().as_u64_pair();
         high ^ low
     }
 }
 
-/// The last events, oldest first.
+/// A ring buffer of recent events, oldest first.
 pub struct Events {
     recent: Mutex<VecDeque<Arc<Event>>>,
     changed: watch::Sender<u64>,
@@ -196,7 +196,8 @@ impl Events {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// The events of a name (empty is all) that may be seen, by their names, and the index of that list.
+    /// Returns the index and the list of events that are called `name` (any if empty) and whose
+    /// name `may_see` accepts.
     pub fn named(&self, name: &str, may_see: impl Fn(&str) -> bool) -> (u64, Vec<Arc<Event>>) {
         let recent = self.recent.lock();
         let wanted = |event: &&Arc<Event>| (name.is_empty() || event.name == name) && may_see(&event.name);
@@ -204,14 +205,14 @@ impl Events {
         (events.last().map_or(1, |event| event.index()), events)
     }
 
-    /// Changes with every event.
+    /// Returns a receiver that is notified of every new event.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 }
 
 impl Agent {
-    /// Takes a user event of the LAN pool.
+    /// Handles a user event from the LAN pool.
     pub(super) async fn user_event(&self, event: &UserEvent) {
         if event.name == NEW_LEADER {
             let leader = String::from_utf8_lossy(&event.payload);
@@ -223,7 +224,7 @@ impl Agent {
         }
         let Some(name) = event.name.strip_prefix(PREFIX) else { return };
         match Event::decode(&event.payload, event.ltime) {
-            // who fired it needed permission for the outer name
+            // The sender's ACLs were checked against the outer name only.
             Ok(event) if event.name != name => {
                 tracing::warn!(target: "agent", name, inside = %event.name, "Ignored an event with two names");
             }
@@ -262,7 +263,7 @@ impl Agent {
     }
 }
 
-/// The form on the gossip wire, as the request to fire it carries it.
+/// Encodes an event as the payload of the RPC that fires it.
 pub fn payload(event: &Event) -> Bytes {
     Bytes::from(event.encode())
 }
@@ -326,7 +327,7 @@ mod tests {
     fn filters_choose_nodes_services_and_tags() {
         let web = NodeService { service: "web".into(), tags: Some(vec!["v1".into()]), ..NodeService::default() };
         let services = BTreeMap::from([("web-1".to_owned(), Arc::new(web))]);
-        // Node, service id, tag, for this node.
+        // Node filter, service filter, tag filter, expected match.
         let cases = [
             ("", "", "", true),
             ("^n1$", "", "", true),

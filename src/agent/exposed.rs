@@ -1,5 +1,6 @@
-//! Checks that go through the proxy of their service (`expose.checks`, `spec/mesh.md` 9.3): for applications that listen to nobody but their
-//! proxy. Each has a port of its own there, on which the proxy lets its path through.
+//! Routes health checks through a service's proxy (`expose.checks`, `spec/mesh.md` 9.3), for
+//! applications that only accept connections from their proxy. Each check gets its own proxy
+//! listener port, which exposes only the check's path.
 
 use super::proxies::Inside;
 use super::{Agent, Inner, Run};
@@ -20,22 +21,22 @@ use tribune_types::{CheckType, HealthCheck, NodeService};
 /// Path of a gRPC health check.
 const GRPC_PATH: &str = "/grpc.health.v1.Health/Check";
 
-/// Pause before entries are asked about again that have answered or failed.
+/// Delay between config entry queries, after a response or an error.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What proxies do for checks.
+/// The state of checks that are exposed through proxies.
 #[derive(Default)]
 pub(super) struct Exposed {
-    /// Their ports that stand for checks, by the ids of the checks.
+    /// Allocated listener ports by check ID.
     ports: Mutex<BTreeMap<String, i64>>,
-    /// Ids of those that expose checks because entries say so.
+    /// IDs of the proxies for which config entries enable `expose.checks`.
     by_entries: Mutex<BTreeSet<String>>,
     /// IDs of the proxies for which the query of those entries has succeeded or been rejected.
     resolved: watch::Sender<BTreeSet<String>>,
 }
 
 impl Exposed {
-    /// The port of a check: the one that it had, or the first that is free.
+    /// Returns the check's port, allocating the first free one if it has none.
     fn port(&self, check: &str, first: i64, last: i64) -> Option<i64> {
         let mut ports = self.ports.lock();
         if let Some(port) = ports.get(check) {
@@ -46,23 +47,23 @@ impl Exposed {
         Some(free)
     }
 
-    /// The check is gone, or goes straight to its service.
+    /// Releases the port of a check that was removed or is no longer exposed.
     pub(super) fn free(&self, check: &str) {
         self.ports.lock().remove(check);
     }
 }
 
-/// What a check asks the application for.
+/// The port and path that an HTTP or gRPC check requests.
 struct Asked<'a> {
     port: i64,
     path: &'a str,
-    /// What stands behind host and port.
+    /// The part of the URL after the host and port.
     rest: &'a str,
     is_grpc: bool,
 }
 
 impl Asked<'_> {
-    /// None for checks that no proxy can stand for.
+    /// Parses the target, or returns `None` if the check cannot be proxied.
     fn of(definition: &CheckType) -> Option<Asked<'_>> {
         let is_grpc = definition.http.is_empty();
         if is_grpc && definition.grpc_use_tls {
@@ -80,10 +81,11 @@ impl Asked<'_> {
     }
 }
 
-/// A proxy and the service that it stands for: its id, its name.
+/// A proxy's ID and the name of its destination service.
 type Beside = (String, String);
 
-/// Asks what entries say of a proxy, when that is something else than was `seen`.
+/// Blocks until the proxy's resolved service config differs from `seen`, and returns whether it
+/// exposes checks.
 async fn ask(agent: Weak<Inner>, beside: Beside, seen: Seen) -> (Beside, Seen, Result<bool, QueryError>) {
     if !seen.is_empty() {
         sleep(PAUSE).await;
@@ -93,14 +95,14 @@ async fn ask(agent: Weak<Inner>, beside: Beside, seen: Seen) -> (Beside, Seen, R
     match source.read::<ConfigEntryResolveServiceConfig>(args, &seen).await {
         Ok((reply, seen)) => (beside, seen, Ok(reply.config.expose.checks)),
         Err(error) => {
-            tracing::debug!(target: "agent", proxy = beside.0, %error, "cannot ask whether checks go through a proxy");
+            tracing::debug!(target: "agent", proxy = beside.0, %error, "failed to resolve the expose.checks setting of a proxy");
             sleep(PAUSE).await;
             (beside, Seen::new(), Err(error.into()))
         }
     }
 }
 
-/// Follows what entries say of proxies whose services have checks that could go through them.
+/// Watches the config entries of proxies whose services have checks that could be exposed.
 pub(super) async fn follow_entries(agent: Weak<Inner>, mut changes: watch::Receiver<u64>) {
     let (mut open, mut asked) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
@@ -134,7 +136,7 @@ pub(super) async fn follow_entries(agent: Weak<Inner>, mut changes: watch::Recei
 }
 
 impl Agent {
-    /// Proxies that would expose checks if entries said so.
+    /// Returns the proxies that would expose checks if a config entry enabled it.
     fn exposable(&self) -> BTreeSet<Beside> {
         let running = self.inner.running.lock();
         let has_checks = |service: &str| {
@@ -178,19 +180,20 @@ impl Agent {
         }
     }
 
-    /// Whether the checks of its service go through a proxy.
+    /// Returns whether a proxy exposes the checks of its service.
     pub(super) fn exposes(&self, proxy: &NodeService) -> bool {
         proxy.proxy.expose.checks || self.inner.exposed.by_entries.lock().contains(&proxy.id)
     }
 
-    /// The proxy through which the checks of a service go.
+    /// Returns the proxy that exposes the checks of a service.
     fn exposing(&self, service: &str) -> Option<Arc<NodeService>> {
         self.local().find_service(|proxy| {
             proxy.kind == CONNECT_PROXY && proxy.proxy.destination_service_id == service && self.exposes(proxy)
         })
     }
 
-    /// How a check runs, and the port of a proxy that it has then: through the proxy of its service, if that exposes it.
+    /// Returns the definition rewritten to go through the proxy, and the listener port. The port is
+    /// 0 if the check is not exposed.
     pub(super) fn through_proxy(&self, check: &HealthCheck, definition: &CheckType) -> (CheckType, i64) {
         let mut definition = CheckType { proxy_http: String::new(), proxy_grpc: String::new(), ..definition.clone() };
         let proxy = Some(&check.service_id).filter(|id| !id.is_empty()).and_then(|id| self.exposing(id));
@@ -213,7 +216,7 @@ impl Agent {
         (definition, port)
     }
 
-    /// Has the checks of a service go the way that its proxy wants now.
+    /// Restarts the checks of a service whose route through the proxy has changed.
     pub(super) fn reroute_checks(&self, service: &str) {
         for check in self.local().checks_of(service) {
             let old = self.inner.running.lock().get(&check.check_id).map(|running| running.run.clone());
@@ -231,12 +234,12 @@ impl Agent {
                 Ok(())
             });
             if let Err(error) = started {
-                tracing::error!(target: "agent", check = %check.check_id, %error, "a check cannot go through its proxy");
+                tracing::error!(target: "agent", check = %check.check_id, %error, "failed to route a check through its proxy");
             }
         }
     }
 
-    /// A registration as its proxy has to know it: with the paths of the checks that go through it.
+    /// Returns a service registration. For a proxy, it includes the paths of exposed checks.
     pub fn registration(&self, id: &str) -> Option<Arc<NodeService>> {
         let service = self.local().service(id)?;
         if !self.exposes(&service) {

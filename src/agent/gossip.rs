@@ -1,4 +1,5 @@
-//! The gossip pools of an agent: what it announces, whom it accepts, and with which keys (`spec/gossip.md` 6).
+//! Configures the LAN and WAN gossip pools: tags, merge checks and encryption keys
+//! (`spec/gossip.md` 6).
 
 mod keyring;
 mod tags;
@@ -16,17 +17,17 @@ use tribune_types::{Error, Result, version};
 
 pub(super) use tags::tags;
 
-/// Slots of the event channel of a client agent; a server has the pool's own number.
+/// Capacity of a client agent's event channel. Servers use the pool's default.
 const CLIENT_EVENTS: usize = 256;
 
 /// Head start of `retry_join` over the gossip snapshot. A client agent stays in the first cluster it meets, and after a move
 /// its snapshot still lists the old one.
 const RETRY_JOIN_HEAD_START: Duration = Duration::from_secs(3);
 
-/// Settings of the pool of the datacenter.
+/// Returns the LAN pool's configuration.
 ///
 /// # Errors
-/// A keyring that cannot be used.
+/// Returns an error if the keyring is unusable or the LAN port is disabled.
 pub(super) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
     let bind = config.serf_bind_addr_lan.ok_or_else(|| Error::new("serf-lan-port must be greater than zero"))?;
     let base = PoolConfig::new(&config.node_name, bind);
@@ -51,11 +52,11 @@ pub(super) fn lan(config: &RuntimeConfig, node_id: &str) -> Result<PoolConfig> {
     })
 }
 
-/// Settings of the pool of all servers; none on a client agent or with a port of -1. `gateways` are the way to other datacenters, if
-/// they are not reached directly.
+/// Returns the WAN pool's configuration, or `None` on a client agent or if the port is -1. If
+/// `gateways` is set, other datacenters are reached through mesh gateways.
 ///
 /// # Errors
-/// A keyring that cannot be used.
+/// Returns an error if the keyring is unusable.
 pub(super) fn wan(
     config: &RuntimeConfig,
     node_id: &str,
@@ -81,10 +82,10 @@ pub(super) fn wan(
     }))
 }
 
-/// Starts the pool of the datacenter.
+/// Starts the LAN pool.
 ///
 /// # Errors
-/// `Failed to start LAN Serf: ...`.
+/// Returns `Failed to start LAN Serf: ...`.
 pub(super) async fn start_lan(config: &RuntimeConfig, node_id: &str) -> Result<Pool> {
     let pool = Pool::start(lan(config, node_id)?).await;
     pool.map_err(|error| {
@@ -92,10 +93,10 @@ pub(super) async fn start_lan(config: &RuntimeConfig, node_id: &str) -> Result<P
     })
 }
 
-/// Starts the pool of all servers, if the agent takes part in it.
+/// Starts the WAN pool, if this agent takes part in it.
 ///
 /// # Errors
-/// `Failed to start WAN Serf: ...`.
+/// Returns `Failed to start WAN Serf: ...`.
 pub(super) async fn start_wan(
     config: &RuntimeConfig,
     node_id: &str,
@@ -105,7 +106,7 @@ pub(super) async fn start_wan(
     Pool::start(settings).await.map(Some).map_err(|error| error.prefixed("Failed to start WAN Serf: "))
 }
 
-/// What both pools take from the configuration.
+/// Applies the settings that both pools share.
 fn common(config: &RuntimeConfig, keys: keyring::Loaded, base: PoolConfig) -> PoolConfig {
     PoolConfig {
         keys: keys.keys,
@@ -118,7 +119,7 @@ fn common(config: &RuntimeConfig, keys: keyring::Loaded, base: PoolConfig) -> Po
     }
 }
 
-/// A file in the data directory; none when everything stays in memory.
+/// Returns a path in the data directory, or `None` if nothing is persisted.
 fn file(config: &RuntimeConfig, name: &str) -> Option<PathBuf> {
     config.data_dir.as_ref().filter(|_| !config.dev_mode).map(|directory| directory.join(name))
 }
@@ -135,12 +136,13 @@ fn timing(profile: Timing, settings: &GossipConfig) -> Timing {
     }
 }
 
-/// The member says that it is an agent: role and datacenter.
+/// Returns whether the member's `role` tag marks it as a client or server agent.
 fn is_agent(member: &Member) -> bool {
     matches!(member.tag("role"), "node" | "consul")
 }
 
-/// Who may be in the pool of this datacenter (`spec/gossip.md` 6.4); the pool itself refuses ids of others.
+/// Returns the LAN merge check (`spec/gossip.md` 6.4). The pool itself rejects conflicting node
+/// IDs.
 fn lan_check(config: &RuntimeConfig) -> MergeCheck {
     let datacenter = config.datacenter.clone();
     Arc::new(move |members: &[Member]| {
@@ -166,7 +168,7 @@ fn lan_check(config: &RuntimeConfig) -> MergeCheck {
     })
 }
 
-/// Who may be in the pool of all servers (`spec/gossip.md` 6.4).
+/// The WAN merge check, which admits only servers (`spec/gossip.md` 6.4).
 fn wan_check(members: &[Member]) -> Result<(), String> {
     match members.iter().find(|member| ServerDetails::from_gossip(member).is_none()) {
         Some(member) => Err(format!("Member '{}' is not a server", member.name)),
@@ -174,14 +176,14 @@ fn wan_check(members: &[Member]) -> Result<(), String> {
     }
 }
 
-/// How a member is called that is a server of this datacenter.
+/// Returns the RPC address of a member that is a server in this datacenter.
 pub(super) fn server_address(member: &Member, datacenter: &str) -> Option<ServerAddress> {
     let server = tribune_server::Member::from_gossip(member).filter(|server| server.datacenter == datacenter)?;
     let address = server.server_address()?;
     Some(ServerAddress { name: server.name, id: server.id, datacenter: server.datacenter, address })
 }
 
-/// The versions of the agents' protocol, as tags carry them.
+/// Returns the current, minimum and maximum protocol versions as tag values.
 pub(super) fn protocol_versions() -> (String, String, String) {
     let (min, max) = version::PROTOCOL_RANGE;
     (version::PROTOCOL.to_string(), min.to_string(), max.to_string())

@@ -1,11 +1,12 @@
-//! What machine this is, from `/proc` and `/etc` (`spec/http-api.md` 3.2.2).
+//! Host information from `/proc` and `/etc` (`spec/http-api.md` 3.2.2).
 
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The document of `/v1/agent/host`. A part that cannot be read is null and listed among the errors.
+/// Builds the body of `/v1/agent/host`. A section that cannot be read is null and listed under
+/// `Errors`.
 pub fn document() -> Value {
     let mut errors = Vec::new();
     let mut part = |name: &str, part: std::io::Result<Value>| {
@@ -29,7 +30,7 @@ pub fn document() -> Value {
     })
 }
 
-/// Keys of the document and of `/proc/meminfo`; all are KiB there.
+/// Maps response keys to `/proc/meminfo` keys.
 const MEMORY: [(&str, &str); 34] = [
     ("active", "Active"),
     ("inactive", "Inactive"),
@@ -122,7 +123,7 @@ fn cpu(section: &str) -> Value {
     })
 }
 
-/// `KEY=value` or `KEY="value"` lines.
+/// Parses `KEY=value` and `KEY="value"` lines.
 fn shell_values(text: &str) -> BTreeMap<&str, &str> {
     text.lines().filter_map(|line| line.split_once('=')).map(|(key, value)| (key, value.trim_matches('"'))).collect()
 }

@@ -1,4 +1,4 @@
-//! What the agent tells about itself: `/v1/agent/self`, members, figures, version (`spec/http-api.md` 3.2).
+//! Agent introspection: `/v1/agent/self`, members, stats and version (`spec/http-api.md` 3.2).
 
 use super::{Agent, Delegate, Member};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use tribune_checks::CheckKind;
 use tribune_types::version;
 
-/// Versions of Envoy 1 that are known to understand what they are told.
+/// Supported minor versions of Envoy 1.x.
 pub const ENVOY_MINORS: RangeInclusive<u32> = 31..=40;
 
 type Group = BTreeMap<String, String>;
@@ -17,23 +17,23 @@ fn group<const N: usize>(rows: [(&str, String); N]) -> Group {
 }
 
 impl Agent {
-    /// Members of the LAN pool.
+    /// Returns the members of the LAN pool.
     pub fn members(&self) -> Vec<Member> {
         self.lan().members().iter().map(|member| Member::from(&**member)).collect()
     }
 
-    /// Members of the WAN pool; empty on a client agent.
+    /// Returns the members of the WAN pool, or none on a client agent.
     pub fn members_wan(&self) -> Vec<Member> {
         let Some(wan) = self.wan() else { return Vec::new() };
         wan.members().iter().map(|member| Member::from(&**member)).collect()
     }
 
-    /// This agent as a member.
+    /// Returns this agent's own LAN member.
     pub fn member(&self) -> Member {
         Member::from(&*self.lan().local())
     }
 
-    /// The document of `/v1/agent/self`.
+    /// Builds the body of `/v1/agent/self`.
     pub fn self_info(&self) -> Value {
         let config = self.config();
         let coordinate = (!config.disable_coordinates).then(|| self.coordinate());
@@ -59,7 +59,8 @@ impl Agent {
         info
     }
 
-    /// Where Envoys get their configuration, and which of them; none without a port for them. One without a certificate is none.
+    /// Returns the xDS ports and supported Envoy versions, or `None` without a gRPC port. A TLS
+    /// port without a certificate counts as disabled.
     fn envoy_info(&self) -> Option<Value> {
         let config = self.config();
         let tls = if self.tls().grpc().tls.is_some() { config.ports.grpc_tls } else { -1 };
@@ -70,7 +71,7 @@ impl Agent {
         (port > 0).then(|| json!({ "SupportedProxies": { "envoy": versions }, "Port": port, "Ports": ports }))
     }
 
-    /// The figures of `info`: group, then name.
+    /// Returns the stats that the `info` command prints, by group and name.
     pub fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let (services, checks) = self.local().counts();
         let (ttls, monitors) = {
@@ -128,12 +129,12 @@ impl Agent {
         stats
     }
 
-    /// The document of `/v1/agent/host`.
+    /// Builds the body of `/v1/agent/host`.
     pub fn host_info(&self) -> Value {
         super::host::document()
     }
 
-    /// The document of `/v1/agent/version`.
+    /// Builds the body of `/v1/agent/version`.
     pub fn version_info(&self) -> Value {
         json!({
             "SHA": version::REVISION,
@@ -144,7 +145,7 @@ impl Agent {
     }
 }
 
-/// Names of the platform as the reference's toolchain has them.
+/// Converts a Rust architecture name to Go's, which Consul reports.
 fn platform(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",

@@ -1,7 +1,7 @@
 //! Joining gossip pools and leaving them (`spec/agent-config.md` 6, `spec/gossip.md` 6.8).
 //!
-//! What the configuration wants joined is joined again whenever nobody who matters is left in the pool: servers may all have been
-//! replaced at addresses that only names lead to. (The reference joins once.)
+//! Consul runs `retry_join` only once. Tribune repeats it whenever the pool has no useful members
+//! left, because all servers may have been replaced by new ones that only DNS names lead to.
 
 use super::{Agent, Delegate, notify};
 use futures::future::BoxFuture;
@@ -11,19 +11,19 @@ use tribune_gossip::{Member, Pool, PoolState};
 use tribune_rpc::ANY_NODE;
 use tribune_types::{Error, GoDuration, Result};
 
-/// A pool that is joined at the start, as long as it takes, and again when it is lost.
+/// The `retry_join` settings of one pool.
 struct RetryJoin {
     cluster: &'static str,
     addresses: Vec<String>,
     interval: GoDuration,
-    /// Tries; 0 for no limit.
+    /// Maximum number of retries, or 0 for no limit.
     max: u64,
 }
 
-/// Least time between joins of a pool that was lost.
+/// Minimum interval between attempts to rejoin a pool.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Logs how a join went.
+/// Logs the result of a join.
 fn report(pool: &str, joined: &Result<usize>) {
     match joined {
         Ok(number) => tracing::info!(target: "agent", number_of_nodes = *number, "({pool}) joined"),
@@ -31,25 +31,26 @@ fn report(pool: &str, joined: &Result<usize>) {
     }
 }
 
-/// A list as the log shows it.
+/// Formats addresses for the log.
 fn listed(addresses: &[String]) -> String {
     format!("[{}]", addresses.join(" "))
 }
 
-/// Name of a node of this datacenter in the WAN pool.
+/// Returns the WAN member name of a node in this datacenter.
 fn wan_name(node: &str, config: &RuntimeConfig) -> String {
     let suffix = format!(".{}", config.datacenter);
     if node.ends_with(&suffix) { node.to_owned() } else { format!("{node}{suffix}") }
 }
 
-/// Any server of the primary datacenter, as gateways know it: its address is not looked at, and no machine has this one. In the primary
-/// datacenter itself there is nobody to join: the others come.
+/// Returns a join address that gateways route to any server of the primary datacenter. The IP is an
+/// unused placeholder. In the primary itself the list is empty, because secondaries initiate the
+/// join.
 fn primary_servers(config: &RuntimeConfig) -> Vec<String> {
     let primary = &config.primary_datacenter;
     if *primary == config.datacenter { Vec::new() } else { vec![format!("{ANY_NODE}.{primary}/192.0.2.2")] }
 }
 
-/// Forces a member out of a pool; false when it is not there.
+/// Forces a member out of a pool. Returns false if there is no such member.
 async fn force_leave(pool: &Pool, node: &str, prune: bool) -> Result<bool> {
     if pool.member(node).is_none() {
         return Ok(false);
@@ -59,10 +60,10 @@ async fn force_leave(pool: &Pool, node: &str, prune: bool) -> Result<bool> {
 }
 
 impl Agent {
-    /// Joins the pool of the datacenter through one of these addresses and counts those that worked.
+    /// Joins the LAN pool and returns the number of addresses that were contacted successfully.
     ///
     /// # Errors
-    /// None worked; the text says why.
+    /// Returns an error if every address fails.
     pub fn join_lan<'a>(&'a self, addresses: &'a [String]) -> BoxFuture<'a, Result<usize>> {
         Box::pin(async move {
             tracing::info!(target: "agent", lan_addresses = listed(addresses), "(LAN) joining");
@@ -75,10 +76,10 @@ impl Agent {
         })
     }
 
-    /// Joins the pool of all servers through one of these addresses and counts those that worked.
+    /// Joins the WAN pool and returns the number of addresses that were contacted successfully.
     ///
     /// # Errors
-    /// The agent is no server, or none of the addresses worked.
+    /// Returns an error if the agent has no WAN pool or every address fails.
     pub fn join_wan<'a>(&'a self, addresses: &'a [String]) -> BoxFuture<'a, Result<usize>> {
         Box::pin(async move {
             tracing::info!(target: "agent", wan_addresses = listed(addresses), "(WAN) joining");
@@ -92,11 +93,11 @@ impl Agent {
         })
     }
 
-    /// Makes a failed member one that left, in the pool of the datacenter and, on a server, in that of all servers; with
-    /// `prune` it is forgotten at once.
+    /// Marks a failed member as left in the LAN pool and, on a server, in the WAN pool. With
+    /// `prune`, the member is removed immediately.
     ///
     /// # Errors
-    /// `agent: No node found with name '...'`, or the news could not be spread.
+    /// Returns `agent: No node found with name '...'`, or an error if the broadcast fails.
     pub fn force_leave<'a>(&'a self, node: &'a str, prune: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             tracing::info!(target: "agent", node, "Force leaving node");
@@ -112,10 +113,11 @@ impl Agent {
         })
     }
 
-    /// The same in the WAN pool only. `node` is a full member name such as `n2.dc2`, or a server of this datacenter.
+    /// Marks a failed member as left in the WAN pool only. `node` is a full member name such as
+    /// `n2.dc2`, or a server of this datacenter.
     ///
     /// # Errors
-    /// The agent is no server, or as [`Agent::force_leave`].
+    /// Returns an error if the agent is not a server, or as [`Agent::force_leave`] does.
     pub fn force_leave_wan<'a>(&'a self, node: &'a str, prune: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let Some(wan) = self.wan() else {
@@ -127,7 +129,7 @@ impl Agent {
         })
     }
 
-    /// Joins what the configuration wants joined. The receiver hears of it when a pool is given up.
+    /// Starts the `retry_join` tasks. The channel receives an error when one exhausts its retries.
     pub(super) fn start_joins(&self) -> tokio::sync::mpsc::Receiver<Error> {
         let config = self.config();
         let join = config.join.clone();
@@ -156,7 +158,7 @@ impl Agent {
                 crate::spawn(async move {
                     match agent.retry_join(&pool).await {
                         Ok(()) => agent.join_when_lost(&pool).await,
-                        // nobody listens when the agent is ending
+                        // The receiver is gone during shutdown.
                         Err(error) => drop(failed.send(error).await),
                     }
                 });
@@ -199,7 +201,7 @@ impl Agent {
         }
     }
 
-    /// Joins a pool again, every interval and without an end, while it is lost.
+    /// Rejoins a pool at every interval while the agent is isolated from it.
     async fn join_when_lost(&self, pool: &RetryJoin) {
         let RetryJoin { cluster, addresses, interval, .. } = pool;
         let mut lost = false;
@@ -214,20 +216,20 @@ impl Agent {
             if !before {
                 tracing::warn!(
                     target: "agent", cluster = *cluster, retry_interval = %interval, addresses = listed(addresses),
-                    "Nobody to join is known, joining again until there is somebody"
+                    "lost contact with the cluster, retrying join until it succeeds"
                 );
             }
             match gossip.join(addresses).await {
-                Ok(number) => tracing::debug!(target: "agent", cluster = *cluster, num_agents = number, "Joined again"),
+                Ok(number) => tracing::debug!(target: "agent", cluster = *cluster, num_agents = number, "rejoined the cluster"),
                 Err(error) => {
-                    tracing::debug!(target: "agent", cluster = *cluster, error = %error, "Joining again failed");
+                    tracing::debug!(target: "agent", cluster = *cluster, error = %error, "failed to rejoin the cluster");
                 }
             }
         }
     }
 
-    /// Nobody who matters is left in a pool: no server for a client agent, no other one for a server without a leader, none of
-    /// another datacenter in the WAN pool.
+    /// Returns whether a pool has no useful members: no server for a client agent, no other server
+    /// for a leaderless server, or no member of another datacenter in the WAN pool.
     fn is_lost(&self, cluster: &str) -> bool {
         let datacenter = self.config().datacenter.clone();
         match (cluster, self.wan(), self.delegate()) {

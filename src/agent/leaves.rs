@@ -1,5 +1,6 @@
-//! Certificates of services (`spec/mesh.md` 7): signed once for all who ask with the same token, kept, and renewed by
-//! themselves at half of their life and when another root signs.
+//! Leaf certificates for services (`spec/mesh.md` 7). Requests with the same service and token
+//! share one cached certificate, which is renewed at about half of its lifetime and after a root
+//! rotation.
 
 use super::cache::{Cached, Fetch};
 use super::{Agent, Inner};
@@ -19,42 +20,42 @@ use tribune_types::requests::DcRequest;
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, ErrorKind, Index, QueryMeta, QueryOptions, Result, Timestamp, go_quote};
 
-/// The part of a life after which a new certificate is asked for, in hundredths: between these.
+/// The renewal window, in percent of the remaining lifetime.
 const RENEWAL: (i64, i64) = (50, 60);
 
-/// Shortest time between two certificates, seconds.
+/// Minimum time between two renewals.
 const SHORTEST: i64 = 5;
 
-/// Time without a look at the clock, which does not stand still while a machine sleeps.
+/// How often to check the wall clock, which unlike timers advances while the machine is suspended.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// How long a certificate is asked for when too many are wanted.
+/// How long to retry a CSR while the CA is rate limiting.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Pause before the roots are read again that could not be.
+/// Delay before retrying a failed read of the CA roots.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// A new root makes the agents of a cluster come within this time for each of them, and within [`LONGEST_SPREAD`].
+/// After a root rotation, renewals are spread over this much time per cluster member.
 const SPREAD: Duration = Duration::from_millis(50);
 
-/// See [`SPREAD`].
+/// Upper bound of the jitter after a root rotation.
 const LONGEST_SPREAD: Duration = Duration::from_secs(30);
 
-/// What is asked for: its owner's token signs it.
+/// The cache key of a leaf certificate. Its token authorizes the CSR.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Wish {
     service: String,
-    /// Names for programs outside of the mesh.
+    /// DNS SANs for clients outside the mesh.
     hosts: Vec<String>,
     token: String,
 }
 
-/// The certificate that was signed last.
+/// Renewal state of the most recently issued certificate.
 #[derive(Clone)]
 struct Held {
-    /// Identifier of the key that signed it.
+    /// ID of the CA key that signed it.
     signer: String,
-    /// When the next one is due, seconds since 1970.
+    /// When to renew it, in Unix seconds.
     due: i64,
 }
 
@@ -69,7 +70,7 @@ impl Held {
     }
 }
 
-/// Signs the certificates of a wish, one after the other.
+/// Issues successive certificates for one [`LeafRequest`].
 struct Leaf {
     agent: Weak<Inner>,
     wish: Wish,
@@ -77,7 +78,8 @@ struct Leaf {
 }
 
 impl Leaf {
-    /// The next certificate when it is due; at once if there is none, or the last could not be had.
+    /// Issues the next certificate when renewal is due, or immediately if there is none or the last
+    /// attempt failed.
     async fn next(&self, seen: Index) -> Result<Answer<Body>> {
         let agent = super::cache::upgrade(&self.agent)?;
         let held = self.held.lock().clone().filter(|_| seen > 0);
@@ -94,7 +96,7 @@ impl Leaf {
     }
 }
 
-/// Waits for a moment, in seconds since 1970.
+/// Sleeps until a wall-clock time in Unix seconds.
 async fn until(due: i64) {
     loop {
         let left = due - Timestamp::now().unix();
@@ -103,17 +105,19 @@ async fn until(due: i64) {
     }
 }
 
-/// Whether a key that signs is another one.
+/// Returns whether the active root has a different signing key than `signer`.
 fn signs_another(roots: &IndexedCaRoots, signer: &str) -> bool {
     roots.roots.iter().find(|root| root.active).is_some_and(|root| root.signing_key_id != signer)
 }
 
 impl Agent {
-    /// The certificate of a service of this agent's datacenter, with its key. Index and wait of the options are honoured. With `hosts` it is
-    /// that of an ingress gateway: good for these names, and for those under which services are found that are behind one.
+    /// Returns the leaf certificate and private key of a service in this datacenter. Honors the
+    /// index and wait time in `options`. With `hosts`, it is an ingress gateway certificate that
+    /// covers those names and the ingress DNS wildcards.
     ///
     /// # Errors
-    /// The caller may not write the service, a host is none, or there is no certificate to be had.
+    /// Returns an error if the token lacks `service:write`, a host is invalid, or no valid
+    /// certificate is available.
     pub async fn leaf(
         &self,
         service: &str,
@@ -145,14 +149,14 @@ impl Agent {
         }
     }
 
-    /// Names under which DNS knows what is behind ingress gateways.
+    /// Returns the wildcard DNS names of services behind ingress gateways.
     fn ingress_names(&self) -> [String; 2] {
         let config = self.config();
         let domain = config.domain.trim_end_matches('.');
         [format!("*.ingress.{domain}"), format!("*.ingress.{}.{domain}", config.datacenter)]
     }
 
-    /// Has the servers sign.
+    /// Generates a key and has the servers sign a certificate for it.
     async fn sign_leaf(&self, wish: &Wish) -> Result<IssuedCert> {
         let (roots, _) = self.cached::<ConnectCaRoots>(DcRequest::default()).await?;
         let host = roots.shared().body.trust_domain.clone();
@@ -177,7 +181,7 @@ impl Agent {
         }
     }
 
-    /// Waits until the key of this identifier is not the one that signs.
+    /// Waits until the CA no longer signs with the key `signer`.
     async fn until_another_signs(&self, signer: &str) {
         let mut seen = 0;
         loop {
@@ -195,7 +199,7 @@ impl Agent {
         }
     }
 
-    /// A random time after which it is this agent's turn for something that all agents do.
+    /// Returns a random delay that grows with the cluster, to avoid a thundering herd.
     fn turn(&self) -> Duration {
         let members = u32::try_from(self.lan().members().len()).unwrap_or(u32::MAX);
         let spread = SPREAD.saturating_mul(members.max(1)).min(LONGEST_SPREAD);
@@ -203,13 +207,13 @@ impl Agent {
     }
 }
 
-/// A certificate whose time is over helps nobody.
+/// Turns an expired cached certificate into an error.
 fn unless_over(found: Cached<IssuedCert>) -> Result<Cached<IssuedCert>> {
     let cert = found.0.shared().body;
     if cert.valid_before > Timestamp::now() {
         return Ok(found);
     }
-    let text = format!("the certificate of {} has ended, and the servers give no new one", cert.service);
+    let text = format!("the certificate of {} has expired and the servers have not issued a new one", cert.service);
     Err(Error::of(ErrorKind::Unavailable, text))
 }
 
@@ -237,6 +241,6 @@ mod tests {
         let of = |roots| IndexedCaRoots { roots, ..IndexedCaRoots::default() };
         assert!(!signs_another(&of(vec![root("old", true)]), "old"));
         assert!(signs_another(&of(vec![root("old", false), root("new", true)]), "old"));
-        assert!(!signs_another(&of(Vec::new()), "old"), "roots that are not known yet say nothing");
+        assert!(!signs_another(&of(Vec::new()), "old"), "an empty root list is not a rotation");
     }
 }

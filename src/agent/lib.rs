@@ -1,7 +1,10 @@
-//! The daemon: start, reload, leave; local services and checks, anti-entropy, maintenance.
+//! The Tribune agent: process lifecycle, local services and checks, and anti-entropy.
 //!
-//! An [`Agent`] is what HTTP and DNS talk to. Server methods go through [`Agent::call`], wherever the server is; what the
-//! agent itself knows (services, checks, members) is answered here.
+//! [`Agent`] is the handle that the HTTP, DNS and gRPC frontends use. [`Agent::call`] sends RPCs to
+//! its [`Delegate`], which is either an embedded server or a [`Client`] for remote servers.
+//! [`LocalState`] holds the services and checks registered with this agent, and anti-entropy syncs
+//! them to the catalog. [`cache`] serves reads locally, and [`daemon`] handles startup, signals and
+//! shutdown.
 
 mod access;
 mod anti_entropy;
@@ -76,7 +79,8 @@ use tribune_tls::Configurator;
 use tribune_types::secret::hidden;
 use tribune_types::{CheckStatus, CheckType, NodeService, Result};
 
-/// Where a service or check definition came from; scripts and persistence depend on it.
+/// The origin of a service or check definition, which determines script permissions and
+/// persistence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// Configuration files, and what the agent adds itself.
@@ -88,7 +92,7 @@ pub enum Source {
 /// A service with its checks, as a caller registers it.
 #[derive(Clone, derive_more::Debug)]
 pub struct ServiceRegistration {
-    /// The instance. `connect.sidecar_service` (in API names) registers a sidecar beside it.
+    /// The service instance. Its `connect.sidecar_service` also registers a sidecar proxy.
     pub service: NodeService,
     /// Checks in the order given.
     pub checks: Vec<CheckType>,
@@ -101,29 +105,29 @@ pub struct ServiceRegistration {
     pub replace_existing_checks: bool,
 }
 
-/// What an agent is made of.
+/// The components that an [`Agent`] is built from.
 pub struct Parts {
-    /// Its configuration.
+    /// The runtime configuration.
     pub config: RuntimeConfig,
-    /// Where that came from, for a reload.
+    /// The configuration sources, for reloads.
     pub load: Load,
     /// Node id, a UUID.
     pub node_id: String,
-    /// Its own secrets, which its server shares.
+    /// The agent's ACL tokens, shared with the embedded server.
     pub tokens: Arc<Tokens>,
-    /// Those of them that are kept on disk.
+    /// The tokens that are persisted to disk.
     pub kept_tokens: KeptTokens,
-    /// Its pool of the datacenter.
+    /// The LAN gossip pool.
     pub lan: Pool,
-    /// The pool of all servers, on a server.
+    /// The WAN gossip pool, on a server.
     pub wan: Option<Pool>,
-    /// Where server methods go.
+    /// The target of RPCs.
     pub delegate: Delegate,
-    /// TLS of all ports.
+    /// The TLS configuration of all listeners.
     pub tls: Arc<Configurator>,
 }
 
-/// A running agent; clones share it.
+/// A cloneable handle to a running agent.
 #[derive(Clone)]
 pub struct Agent {
     inner: Arc<Inner>,
@@ -134,9 +138,9 @@ struct Inner {
     load: Load,
     node_id: String,
     tokens: Arc<Tokens>,
-    /// Those of the tokens that the API set.
+    /// The tokens that were set through the API.
     kept_tokens: Mutex<KeptTokens>,
-    /// What servers have told of tokens; a server looks into its own state.
+    /// The ACL cache of a client agent. Servers read their own state instead.
     remote: Remote,
     lan: Pool,
     wan: Option<Pool>,
@@ -144,14 +148,14 @@ struct Inner {
     tls: Arc<Configurator>,
     events: Events,
     cache: cache::Cache,
-    /// Counts up whenever a server or a leader was found.
+    /// Incremented whenever a server or leader is discovered.
     server_up: watch::Sender<u64>,
     local: Arc<LocalState>,
     running: Mutex<HashMap<String, Running>>,
     results: Mutex<results::Results>,
-    /// Spreads the first runs of checks.
+    /// Staggers the first runs of checks.
     starts: Arc<Starts>,
-    /// Queries of other nodes, which alias checks share.
+    /// Blocking queries on other nodes, shared by alias checks.
     node_watches: Arc<NodeWatches>,
     sink: Arc<dyn CheckSink>,
     check_tls: Arc<CheckTls>,
@@ -165,13 +169,13 @@ struct Inner {
     exposed: exposed::Exposed,
 }
 
-/// A check that runs.
+/// A running check.
 struct Running {
     handle: CheckHandle,
     run: Run,
 }
 
-/// How a check runs.
+/// The parameters that a check runs with.
 #[derive(Clone, PartialEq)]
 struct Run {
     definition: CheckType,
@@ -179,17 +183,17 @@ struct Run {
     source: Source,
 }
 
-/// How long a leave waits for a push to the catalog that is under way.
+/// How long a graceful leave waits for an in-flight catalog sync.
 const LAST_PUSH: Duration = Duration::from_secs(1);
 
-/// How far a leave has come.
+/// Whether the agent has left the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leaving {
     No,
     Left,
 }
 
-/// Puts results of checks into the local state.
+/// Writes check results to the local state.
 struct LocalSink(Arc<LocalState>);
 
 impl CheckSink for LocalSink {
@@ -199,7 +203,7 @@ impl CheckSink for LocalSink {
 }
 
 impl Agent {
-    /// An agent that does nothing by itself yet: no checks, no syncs, no listeners.
+    /// Creates an agent without starting any checks, syncs or listeners.
     pub fn new(parts: Parts) -> Agent {
         let Parts { config, load, node_id, tokens, kept_tokens, lan, wan, delegate, tls } = parts;
         let local = Arc::new(LocalState::new(local_settings(&config, &tokens.get(), &node_id)));
@@ -240,47 +244,48 @@ impl Agent {
         }
     }
 
-    /// The configuration in force.
+    /// Returns the current configuration.
     pub fn config(&self) -> Arc<RuntimeConfig> {
         self.inner.config.load_full()
     }
 
-    /// Id of this node, a UUID.
+    /// Returns the node ID, a UUID.
     pub fn node_id(&self) -> &str {
         &self.inner.node_id
     }
 
-    /// TLS of all ports.
+    /// Returns the TLS configuration of all listeners.
     pub fn tls(&self) -> &Configurator {
         &self.inner.tls
     }
 
-    /// Live log lines from `level` on, until the receiver is dropped (`spec/http-api.md` 3.2.9).
+    /// Streams log lines of at least `level` until the receiver is dropped (`spec/http-api.md`
+    /// 3.2.9).
     pub fn monitor(&self, level: tracing::Level, json: bool) -> tribune_telemetry::logging::Monitor {
         tribune_telemetry::logging::monitor(level, json)
     }
 
-    /// The gossip pool of the datacenter.
+    /// Returns the LAN gossip pool.
     pub fn lan(&self) -> &Pool {
         &self.inner.lan
     }
 
-    /// The gossip pool of all servers of all datacenters; none on a client agent.
+    /// Returns the WAN gossip pool, or `None` on a client agent.
     pub fn wan(&self) -> Option<&Pool> {
         self.inner.wan.as_ref()
     }
 
-    /// The user events that this agent has seen.
+    /// Returns the buffer of recent user events.
     pub fn events(&self) -> &Events {
         &self.inner.events
     }
 
-    /// Services and checks of this agent.
+    /// Returns the services and checks registered with this agent.
     pub fn local(&self) -> &LocalState {
         &self.inner.local
     }
 
-    /// What checks may do, and with what.
+    /// Returns the settings and shared resources for running checks.
     fn check_env(&self) -> CheckEnv {
         let config = self.config();
         let alias = catalog::LocalAlias { agent: Arc::downgrade(&self.inner), local: self.inner.local.clone() };
@@ -296,10 +301,11 @@ impl Agent {
         }
     }
 
-    /// Loads definitions and starts what runs beside requests: syncs, the reaper, coordinate updates.
+    /// Loads service and check definitions and starts the background tasks, such as anti-entropy,
+    /// the reaper and coordinate updates.
     ///
     /// # Errors
-    /// The first definition of the configuration that cannot be registered.
+    /// Returns an error if a definition in the configuration cannot be registered.
     pub fn start_duties(&self) -> Result<()> {
         let config = self.config();
         let catalog: Arc<dyn Catalog> = Arc::new(catalog::ServerCatalog { agent: self.clone() });
@@ -336,7 +342,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Tells the duties when this server has become the leader; other leaders are heard of in gossip.
+    /// Notifies background tasks when this server becomes leader. Other leaders are announced
+    /// through gossip.
     fn follow_leadership(&self) {
         let Some(server) = self.server() else { return };
         let mut leadership = server.raft().leadership();
@@ -353,7 +360,7 @@ impl Agent {
     /// Leaves the cluster gracefully and then ends the process.
     ///
     /// # Errors
-    /// What prevented it; the process goes on.
+    /// Returns an error if leaving fails, in which case the process keeps running.
     pub fn leave(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.leave_cluster().await?;
@@ -363,7 +370,7 @@ impl Agent {
     }
 
     async fn leave_cluster(&self) -> Result<()> {
-        // The leader takes a node that has left out of the catalog: a push that comes after that would put it back.
+        // The leader deregisters a node that has left, and a later sync would register it again.
         let _ = tokio::time::timeout(LAST_PUSH, self.inner.local.fall_silent()).await;
         let left = match self.delegate() {
             Delegate::Server(server) => server.leave().await,
@@ -375,7 +382,7 @@ impl Agent {
         left
     }
 
-    /// Stops checks, the server and gossip; the state on disk is complete when it returns.
+    /// Stops checks, the server and gossip. All state is on disk when it returns.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             tracing::info!(target: "agent", "Requesting shutdown");
@@ -402,7 +409,7 @@ impl Agent {
     }
 }
 
-/// Settings of the local state that follow from the configuration.
+/// Derives the local state's settings from the configuration.
 fn local_settings(config: &RuntimeConfig, tokens: &AclTokens, node_id: &str) -> LocalSettings {
     let mut meta: BTreeMap<String, String> = config.node_meta.clone();
     meta.insert("consul-network-segment".into(), String::new());
@@ -427,7 +434,7 @@ fn local_settings(config: &RuntimeConfig, tokens: &AclTokens, node_id: &str) -> 
     }
 }
 
-/// Starts a task. It is boxed: the runtime's part of a task is compiled once, not for each.
+/// Spawns a boxed task, so that tokio's task code is monomorphized only once.
 fn spawn(task: impl Future<Output = ()> + Send + 'static) -> tokio::task::JoinHandle<()> {
     let task: BoxFuture<'static, ()> = Box::pin(task);
     tokio::spawn(task)

@@ -1,4 +1,4 @@
-//! Listeners of the ways into the agent: TCP and unix sockets.
+//! TCP and Unix socket listeners for the agent's frontends.
 
 use super::sockets;
 use std::io;
@@ -10,30 +10,30 @@ use tribune_config::RuntimeConfig;
 use tribune_config::runtime::{ListenAddr, UnixSockets};
 use tribune_types::{Error, Result};
 
-/// Pause after a connection that could not be accepted.
+/// Delay after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A bound listener.
 pub enum Socket {
-    /// For everybody who reaches the address.
+    /// A TCP listener.
     Tcp(TcpListener),
-    /// For programs of this machine.
+    /// A Unix domain socket listener.
     Unix(UnixListener),
 }
 
-/// A connection that was accepted.
+/// An accepted connection.
 pub enum Stream {
-    /// With the address of the client.
+    /// A TCP connection and the client's address.
     Tcp(TcpStream, SocketAddr),
-    /// By a program of this machine.
+    /// A Unix domain socket connection.
     Unix(UnixStream),
 }
 
 impl Socket {
-    /// Binds one of the addresses on which a protocol is spoken.
+    /// Binds `address`, which is one of `all` addresses configured for `protocol`.
     ///
     /// # Errors
-    /// `listen tcp 127.0.0.1:8500: bind: address already in use` and the like.
+    /// Returns an error such as `listen tcp 127.0.0.1:8500: bind: address already in use`.
     pub fn bind(address: &ListenAddr, all: &[ListenAddr], unix: &UnixSockets, protocol: &str) -> Result<Socket> {
         let (network, bound) = match address {
             ListenAddr::Ip(address) => {
@@ -52,7 +52,7 @@ impl Socket {
         Ok(socket)
     }
 
-    /// The next connection.
+    /// Accepts the next connection, retrying on errors.
     pub async fn accept(&self) -> Stream {
         loop {
             let accepted = match self {
@@ -65,7 +65,7 @@ impl Socket {
             match accepted {
                 Ok(stream) => return stream,
                 Err(error) => {
-                    // Out of file descriptors, most likely: connections that end give some back.
+                    // Probably out of file descriptors. Wait for connections to close.
                     tracing::warn!(target: "agent", %error, "accept failed");
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -74,13 +74,14 @@ impl Socket {
     }
 }
 
-/// Answers go out at once, and clients that vanished while they wait are noticed. Failures change nothing.
+/// Sets `TCP_NODELAY`, and keepalive to detect clients that vanish during a blocking query. Errors
+/// are ignored.
 fn tune(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = nix::sys::socket::setsockopt(stream, nix::sys::socket::sockopt::KeepAlive, &true);
 }
 
-/// The system's words for an error, without Rust's number.
+/// Formats an OS error without Rust's `(os error N)` suffix.
 fn reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::AddrInUse => "address already in use".into(),
@@ -91,7 +92,7 @@ fn reason(error: &io::Error) -> String {
     }
 }
 
-/// Whom a unix socket belongs to, and who may use it.
+/// Ownership and mode of a Unix socket.
 struct Access {
     owner: Option<u32>,
     group: Option<u32>,
@@ -121,10 +122,10 @@ impl Access {
     }
 }
 
-/// Whether the unix sockets of a configuration can belong to whom it says.
+/// Validates the `unix_sockets` settings if any listener uses a Unix socket.
 ///
 /// # Errors
-/// An unknown user or group, or a mode that is none.
+/// Returns an error if the user or group is unknown or the mode is invalid.
 pub fn check(config: &RuntimeConfig) -> Result<()> {
     let all = [&config.http_addrs, &config.https_addrs, &config.grpc_addrs, &config.grpc_tls_addrs];
     let is_unix = |address: &ListenAddr| address.ip().is_none();

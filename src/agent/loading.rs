@@ -1,5 +1,5 @@
-//! Services and checks of the configuration and of the data directory, at start and at reload
-//! (`spec/services-and-checks.md` 2).
+//! Loads services and checks from the configuration and the data directory, at startup and on
+//! reload (`spec/services-and-checks.md` 2).
 
 use super::persist::parse_source;
 use super::registration::Persist;
@@ -10,7 +10,7 @@ use tribune_types::check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use tribune_types::service::PROXY_SUFFIX;
 use tribune_types::{CheckStatus, CheckType, Error, HealthCheck, Result, bounds};
 
-/// Ids that a configuration defines.
+/// IDs of the services and checks that a configuration defines.
 #[derive(Default)]
 struct Defined {
     services: BTreeSet<String>,
@@ -18,10 +18,11 @@ struct Defined {
 }
 
 impl Agent {
-    /// Loads what the configuration defines, then what was stored by earlier registrations.
+    /// Loads definitions from the configuration, then restores persisted registrations.
     ///
     /// # Errors
-    /// The first definition of the configuration that cannot be registered, or an unreadable directory.
+    /// Returns an error if a configured definition cannot be registered or a directory cannot be
+    /// read.
     pub(super) fn load_definitions(&self, config: &RuntimeConfig) -> Result<()> {
         let _no_partial_sync = self.shared_local().pause();
         let defined = self.load_configured(config)?;
@@ -30,11 +31,11 @@ impl Agent {
         Ok(self.inner.persistence.keep_check_states(self.local().checks().keys())?)
     }
 
-    /// Replaces what the old configuration defined by what the new one does. Checks keep their state; registrations of
-    /// the API are not touched.
+    /// Replaces the old configuration's definitions with the new ones. Checks retain their state,
+    /// and API registrations are not affected.
     ///
     /// # Errors
-    /// The first definition that cannot be registered.
+    /// Returns an error if a definition cannot be registered.
     pub(super) fn reload_definitions(&self, config: &RuntimeConfig) -> Result<()> {
         let _no_partial_sync = self.shared_local().pause();
         let (services, checks) = self.local().ids_from_files();
@@ -84,7 +85,7 @@ impl Agent {
         Ok(defined)
     }
 
-    /// Registers stored services again. One that cannot be is set aside; the others go on.
+    /// Restores persisted services. The file of one that cannot be registered is set aside.
     fn restore_services(&self, defined: &Defined) -> Result<()> {
         for (id, stored) in self.inner.persistence.load_services()? {
             if defined.services.contains(&id) {
@@ -112,8 +113,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Registers stored checks again. One that this agent may not run, or no longer can, stays and is critical: without it its
-    /// service would count as healthy. One without its service is set aside.
+    /// Restores persisted checks. A check that cannot run stays registered as critical, because its
+    /// service would otherwise count as healthy. A check whose service is gone is set aside.
     fn restore_checks(&self, defined: &Defined) -> Result<()> {
         let (checks, corrupt) = self.inner.persistence.load_checks()?;
         for (id, stored) in checks {
@@ -149,12 +150,12 @@ impl Agent {
     }
 }
 
-/// Where a stored definition came from.
+/// Parses the source of a persisted definition.
 fn source_of(text: &str) -> Result<Source> {
     parse_source(text).ok_or_else(|| Error::new(format!("unknown source {text:?}")))
 }
 
-/// Whether a check of a service comes from its definition: by the id that it was given or that it gets.
+/// Returns whether a check ID, explicit or generated, comes from the service's definition.
 fn is_defined(service: &str, id: &str, definitions: &[CheckType], count: usize) -> bool {
     let generated = (1..=count).map(|position| format!("service:{service}:{position}"));
     definitions.iter().any(|definition| definition.check_id == id)
@@ -163,7 +164,8 @@ fn is_defined(service: &str, id: &str, definitions: &[CheckType], count: usize) 
         || service.ends_with(PROXY_SUFFIX)
 }
 
-/// A check of a file as a row and a runner. Its type is not reported (`spec/services-and-checks.md` 3.2).
+/// Converts a configured check to a catalog row and a runner definition. The row has no type
+/// (`spec/services-and-checks.md` 3.2).
 fn row_of(definition: &CheckDefinitionFile) -> (HealthCheck, CheckType) {
     let mut runner = definition.check.clone();
     let id = if definition.id.is_empty() { definition.name.clone() } else { definition.id.clone() };

@@ -25,11 +25,11 @@ fn check(id: String, name: &str, reason: &str, default_reason: &str) -> HealthCh
 }
 
 impl Agent {
-    /// Turns maintenance of the whole node on, with a reason (empty takes the default one), or off. On while it is on
-    /// changes nothing.
+    /// Enables or disables node maintenance mode. An empty reason selects the default one. Enabling
+    /// it again has no effect.
     ///
     /// # Errors
-    /// What prevented the check from being stored.
+    /// Returns an error if the check cannot be persisted.
     pub fn set_node_maintenance<'a>(
         &'a self,
         enable: bool,
@@ -47,10 +47,10 @@ impl Agent {
         })
     }
 
-    /// Turns maintenance of a service on or off.
+    /// Enables or disables maintenance mode for a service.
     ///
     /// # Errors
-    /// 404 for an unknown id.
+    /// Returns 404 if the ID is unknown.
     pub fn set_service_maintenance<'a>(
         &'a self,
         id: &'a str,
@@ -74,7 +74,7 @@ impl Agent {
         })
     }
 
-    /// Adds or removes a maintenance check; true when that changed something.
+    /// Adds or removes a maintenance check and returns whether anything changed.
     async fn set_maintenance(&self, id: &str, wanted: Option<HealthCheck>, token: &str) -> Result<bool> {
         {
             let _one_at_a_time = self.inner.registration.lock().await;

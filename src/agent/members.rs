@@ -1,4 +1,4 @@
-//! Members of the gossip pool as the API shows them (`spec/http-api.md` 3.2.4).
+//! The API representation of gossip pool members (`spec/http-api.md` 3.2.4).
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,21 +15,21 @@ pub struct Member {
     pub addr: String,
     /// Gossip port.
     pub port: u16,
-    /// What it announces about itself.
+    /// Serf tags.
     pub tags: BTreeMap<String, String>,
     /// Gossip status.
     pub status: MemberStatus,
-    /// Oldest gossip protocol it understands.
+    /// Minimum supported gossip protocol version.
     pub protocol_min: u8,
-    /// Newest gossip protocol it understands.
+    /// Maximum supported gossip protocol version.
     pub protocol_max: u8,
-    /// Gossip protocol it speaks.
+    /// Gossip protocol version in use.
     pub protocol_cur: u8,
-    /// Oldest delegate protocol it understands.
+    /// Minimum supported delegate protocol version.
     pub delegate_min: u8,
-    /// Newest delegate protocol it understands.
+    /// Maximum supported delegate protocol version.
     pub delegate_max: u8,
-    /// Delegate protocol it speaks.
+    /// Delegate protocol version in use.
     pub delegate_cur: u8,
 }
 

@@ -1,4 +1,4 @@
-//! What the gossip of the datacenter means for an agent: servers to call, leaders to notice, user events.
+//! Reacts to LAN gossip: maintains the server list, notices new leaders and dispatches user events.
 
 use super::client::Client;
 use super::{Agent, Delegate, gossip};
@@ -8,13 +8,13 @@ use tribune_gossip::{Event, Member};
 use tribune_rpc::ServerAddress;
 use tribune_types::Error;
 
-/// How the log names a server.
+/// Formats a server for the log.
 fn described(server: &ServerAddress) -> String {
     format!("{} (Addr: tcp/{}) (DC: {})", server.name, server.address, server.datacenter)
 }
 
 impl Agent {
-    /// Follows the pool of the datacenter until it ends.
+    /// Spawns the tasks that watch the LAN pool until it shuts down.
     pub(super) fn follow_lan(&self) {
         let mut events = self.lan().subscribe();
         let agent = self.clone();
@@ -35,7 +35,7 @@ impl Agent {
         }
     }
 
-    /// Keeps the list of servers equal to what gossip knows.
+    /// Keeps the server list in sync with gossip membership.
     async fn follow_servers(self, client: Client) {
         let mut changes = self.lan().changes();
         let mut known = HashMap::new();
@@ -50,7 +50,7 @@ impl Agent {
         }
     }
 
-    /// Brings the list of servers up to date; true when there are new ones.
+    /// Updates the server list and returns whether any server was added.
     fn update_servers(&self, client: &Client, known: &mut HashMap<String, Arc<Member>>) -> bool {
         let datacenter = self.config().datacenter.clone();
         let members = self.lan().members();
@@ -87,7 +87,7 @@ impl Agent {
         added
     }
 
-    /// Completes when a client agent knows no server; with the error that reads then get.
+    /// Waits until a client agent has no known servers, and returns the error for pending reads.
     pub(super) async fn without_servers(&self) -> Error {
         match self.delegate() {
             Delegate::Client(client) => client.servers().lost().await,
@@ -96,7 +96,7 @@ impl Agent {
         Error::new("No known Consul servers")
     }
 
-    /// There is a server, or a leader, that was not there before.
+    /// Notifies anti-entropy and the cache that a new server or leader is available.
     pub(super) fn notice_server(&self) {
         self.inner.server_up.send_modify(|count| *count += 1);
         self.cache().retry();

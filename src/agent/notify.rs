@@ -1,4 +1,4 @@
-//! Tells systemd what the process is doing (sd_notify(3)), when systemd asked to be told.
+//! systemd readiness, status and watchdog notifications (sd_notify(3)).
 
 use super::{Agent, Delegate};
 use std::os::linux::net::SocketAddrExt;
@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
-/// Longest time between two looks at what `systemctl status` should show.
+/// Maximum interval between updates of the line that `systemctl status` shows.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a start may take beyond the next try of a join: systemd's own default for a whole start.
+/// Startup time to request beyond the next retry. Equals systemd's default start timeout.
 const START_ALLOWANCE: Duration = Duration::from_secs(90);
 
-/// How far the process is; there is one process and one socket.
+/// The lifecycle phase. Global, because a process has one notification socket.
 static PHASE: AtomicU8 = AtomicU8::new(STARTING);
 const STARTING: u8 = 0;
 const RUNNING: u8 = 1;
 const STOPPING: u8 = 2;
 
-/// Sends a state such as `READY=1`; without `$NOTIFY_SOCKET` nothing happens.
+/// Sends a state such as `READY=1`. Does nothing without `$NOTIFY_SOCKET`.
 fn send(state: &str) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let address = match path.as_bytes().strip_prefix(b"@") {
@@ -33,27 +33,28 @@ fn send(state: &str) {
     }
 }
 
-/// A `STATUS=` assignment; it ends at the first line break, so there is none in it.
+/// Formats a `STATUS=` assignment, collapsing whitespace because a newline would end it.
 fn status(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     format!("STATUS={}", words.join(" "))
 }
 
-/// The agent listens, and has joined if it was told to. Said again after each join, as the reference does.
+/// Reports that the agent is listening and has joined, if configured to. Like Consul, it repeats
+/// this after each join.
 pub fn ready() {
     if PHASE.fetch_max(RUNNING, Ordering::Relaxed) != STOPPING {
         send("READY=1");
     }
 }
 
-/// The agent is told to join and has not managed yet: systemd is to wait for the next try as well.
+/// Reports a failed join and extends the start timeout to cover the next attempt.
 pub fn joining(pool: &str, attempt: u64, error: &str, interval: Duration) {
     try_again(&format!("Joining the {pool} pool, try {attempt} failed: {error}"), interval);
 }
 
-/// The agent asks servers for what it needs to start, and has not got it yet.
+/// Reports a failed `auto_encrypt` or `auto_config` request and extends the start timeout.
 pub fn asking(what: &str, attempt: u64, error: &str, interval: Duration) {
-    try_again(&format!("Asking for {what}, try {attempt} failed: {error}"), interval);
+    try_again(&format!("Requesting {what}, try {attempt} failed: {error}"), interval);
 }
 
 fn try_again(failure: &str, interval: Duration) {
@@ -63,7 +64,8 @@ fn try_again(failure: &str, interval: Duration) {
     }
 }
 
-/// The configuration is being read again, with the monotonic time that systemd wants beside it. [`reloaded`] ends it.
+/// Reports the start of a reload, with the monotonic timestamp that systemd requires. [`reloaded`]
+/// ends it.
 pub fn reloading() {
     if PHASE.load(Ordering::Relaxed) == RUNNING {
         let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC);
@@ -72,29 +74,30 @@ pub fn reloading() {
     }
 }
 
-/// The configuration was read again, or refused. An agent that has not joined yet is no readier than before.
+/// Reports the end of a reload, successful or not. An agent that has not joined yet stays unready.
 pub fn reloaded() {
     if PHASE.load(Ordering::Relaxed) == RUNNING {
         send("READY=1");
     }
 }
 
-/// The agent ends.
+/// Reports that the agent is shutting down.
 pub fn stopping() {
     PHASE.store(STOPPING, Ordering::Relaxed);
     send(&format!("STOPPING=1\n{}", status("Stopping")));
 }
 
-/// How long systemd waits for a sign of life, if it watches this process.
+/// Returns the watchdog timeout, if systemd watches this process.
 fn watchdog() -> Option<Duration> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let ours = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
     number("WATCHDOG_USEC").filter(|micros| *micros > 0 && ours).map(Duration::from_micros)
 }
 
-/// Shows signs of life and the agent's state until the process ends. A sign of life means that the timer fired, that a new
-/// task was run, that the consensus of a server answered, and that what the status line is made of (members, leader,
-/// services) could be read: a runtime that hangs or a lock that nobody gives back keeps it from being sent.
+/// Sends watchdog pings and status updates until the process ends.
+///
+/// A ping requires that the timer fires, a new task runs, Raft responds on a server, and members,
+/// leader and services can be read. A hung runtime or a deadlock therefore trips the watchdog.
 pub async fn keep_informed(agent: Agent) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
@@ -120,7 +123,7 @@ pub async fn keep_informed(agent: Agent) {
 }
 
 impl Agent {
-    /// Whether the part that cannot be missed is there. Waits for as long as it does not answer.
+    /// Returns whether Raft responds, waiting as long as that takes. Always true on a client agent.
     async fn works(&self) -> bool {
         match self.delegate() {
             Delegate::Server(server) => server.raft().responds().await,
@@ -128,7 +131,7 @@ impl Agent {
         }
     }
 
-    /// What the agent is and how it does, in a line.
+    /// Returns a one-line summary of the agent's role and state.
     fn status_line(&self) -> String {
         let datacenter = self.config().datacenter.clone();
         let role = match self.delegate() {

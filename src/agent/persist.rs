@@ -1,4 +1,4 @@
-//! Services and checks on disk, so that what was registered through the API survives a restart
+//! Persists services and checks registered through the API, so that they survive a restart
 //! (`spec/services-and-checks.md` 2).
 
 use super::Source;
@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tribune_types::secret::hidden;
 use tribune_types::{CheckStatus, CheckType, HealthCheck, NodeService};
 
-/// A service as stored.
+/// The on-disk form of a service.
 #[derive(Clone, derive_more::Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PersistedService {
@@ -23,7 +23,7 @@ pub struct PersistedService {
     #[serde(default)]
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// The instance.
+    /// The service instance.
     pub service: NodeService,
     /// `local` or `remote`.
     #[serde(default)]
@@ -33,13 +33,13 @@ pub struct PersistedService {
     pub locally_registered_as_sidecar: bool,
 }
 
-/// A check as stored.
+/// The on-disk form of a check.
 #[derive(Clone, derive_more::Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PersistedCheck {
-    /// The row.
+    /// The catalog row.
     pub check: HealthCheck,
-    /// How it runs; null for maintenance checks.
+    /// The runner definition, or null for maintenance checks.
     #[serde(default)]
     pub chk_type: Option<CheckType>,
     /// Registration token.
@@ -67,7 +67,7 @@ pub struct CheckOwner {
 pub struct CorruptFile {
     /// Its path.
     pub path: PathBuf,
-    /// What is wrong with it.
+    /// Why the file is unusable.
     pub reason: String,
 }
 
@@ -91,7 +91,7 @@ impl CorruptFile {
 /// The contents of a directory: values by ID, and the files that yielded none.
 pub type Loaded<T> = (BTreeMap<String, T>, Vec<CorruptFile>);
 
-/// Last result of a check as stored.
+/// The on-disk form of a check's last result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PersistedCheckState {
@@ -102,19 +102,20 @@ pub struct PersistedCheckState {
     pub output: String,
     /// Status.
     pub status: String,
-    /// When it expires, seconds since 1970.
+    /// Expiry time in Unix seconds.
     pub expires: i64,
 }
 
 impl PersistedCheckState {
-    /// What is left of its time. The second that it was cut to counts in full: nobody is told to be late who is not.
+    /// Returns the time until expiry. The truncated second counts in full, so a TTL never expires
+    /// early.
     pub fn left(&self) -> Duration {
         let end = Duration::from_secs(u64::try_from(self.expires).unwrap_or(0) + 1);
         end.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 }
 
-/// Text of a source in a file.
+/// Returns the on-disk name of a source.
 pub fn source_text(source: Source) -> &'static str {
     match source {
         Source::Local => "local",
@@ -122,7 +123,7 @@ pub fn source_text(source: Source) -> &'static str {
     }
 }
 
-/// The source of a text, `None` for an unknown one.
+/// Parses the on-disk name of a source, or returns `None` if it is unknown.
 pub fn parse_source(text: &str) -> Option<Source> {
     match text {
         "local" => Some(Source::Local),
@@ -137,12 +138,12 @@ const CHECK_STATE: &str = "checks/state";
 const CHECK_OWNERS: &str = "checks/owners";
 /// Prefix of the ID of a node check that replaces a corrupt file of an unknown check.
 const CORRUPT_CHECK: &str = "_corrupt_check:";
-/// Folder for what cannot be used, beside the files that can.
+/// Subdirectory that unusable files are moved to.
 const SET_ASIDE: &str = "set-aside";
 /// Length of the file names of old versions (MD5 in hex).
 const OLD_NAME: usize = 32;
 
-/// The files of an agent; without a data directory nothing is stored.
+/// The agent's service and check files. Without a data directory, nothing is stored.
 #[derive(Clone, Debug)]
 pub struct Persistence {
     root: Option<PathBuf>,
@@ -161,7 +162,7 @@ fn now_secs() -> i64 {
 }
 
 impl Persistence {
-    /// Below this directory; states of checks that an old version left there get the names by which they are looked for.
+    /// Opens the store under `root` and migrates check state files with legacy names.
     pub fn new(root: Option<PathBuf>) -> Persistence {
         let persistence = Persistence { root, placeholders: Arc::default() };
         if let Err(error) = persistence.rename_states() {
@@ -170,7 +171,7 @@ impl Persistence {
         persistence
     }
 
-    /// Whether anything is stored.
+    /// Returns whether there is a data directory.
     pub fn is_on(&self) -> bool {
         self.root.is_some()
     }
@@ -191,17 +192,17 @@ impl Persistence {
         }
     }
 
-    /// Stores a service; on disk when it returns.
+    /// Stores a service durably.
     pub fn store_service(&self, service: &PersistedService) -> io::Result<()> {
         self.store(SERVICES, &service.service.id, service, true)
     }
 
-    /// Forgets a service.
+    /// Deletes a service's file.
     pub fn purge_service(&self, id: &str) -> io::Result<()> {
         self.purge(SERVICES, id)
     }
 
-    /// Stores a check; on disk when it returns.
+    /// Stores a check durably.
     pub fn store_check(&self, check: &PersistedCheck) -> io::Result<()> {
         self.store_check_owner(&check.check)?;
         self.store(CHECKS, &check.check.check_id, check, true)
@@ -244,7 +245,7 @@ impl Persistence {
         self.purge(CHECKS, id).and(self.purge(CHECK_STATE, id)).and(self.purge(CHECK_OWNERS, id))
     }
 
-    /// Stores the last result of a check, which is worth nothing after `time`.
+    /// Stores the last result of a check, to expire after `time`.
     pub fn store_check_state(&self, id: &str, status: &str, output: &str, time: Duration) -> io::Result<()> {
         let state = PersistedCheckState {
             check_id: id.to_owned(),
@@ -255,7 +256,7 @@ impl Persistence {
         self.store(CHECK_STATE, id, &state, false)
     }
 
-    /// Forgets the last results of all checks but these.
+    /// Deletes the stored results of all checks except `ids`.
     pub fn keep_check_states<'a>(&self, ids: impl Iterator<Item = &'a String>) -> io::Result<()> {
         let Some(root) = &self.root else { return Ok(()) };
         let kept: BTreeSet<String> = ids.map(|id| file_name(id)).collect();
@@ -296,7 +297,7 @@ impl Persistence {
         None
     }
 
-    /// All stored services by id.
+    /// Returns all stored services by ID.
     pub fn load_services(&self) -> io::Result<BTreeMap<String, PersistedService>> {
         let (services, corrupt) =
             self.load(SERVICES, "service", |service: &PersistedService| service.service.id.clone())?;
@@ -305,7 +306,7 @@ impl Persistence {
                 Ok(_) => file.set_aside("service"),
                 // it may be readable again at the next start
                 Err(error) => tracing::error!(
-                    target: "agent", file = %file.path.display(), %error, "cannot read service file, going on without it"
+                    target: "agent", file = %file.path.display(), %error, "failed to read service file, skipping it"
                 ),
             }
         }
@@ -317,7 +318,7 @@ impl Persistence {
         self.load(CHECKS, "check", |check: &PersistedCheck| check.check.check_id.clone())
     }
 
-    /// Old versions named the state of a check by a shorter hash of its id.
+    /// Migrates check state files that old versions named with a shorter hash of the ID.
     fn rename_states(&self) -> io::Result<()> {
         let Some(directory) = self.root.as_ref().map(|root| root.join(CHECK_STATE)) else { return Ok(()) };
         let Ok(entries) = fs::read_dir(&directory) else { return Ok(()) };
@@ -383,12 +384,12 @@ impl Persistence {
         Ok((found, corrupt))
     }
 
-    /// Takes a stored service out of use, keeps its file and says so.
+    /// Moves a service's file to the `set-aside` directory and logs the reason.
     pub fn set_aside_service(&self, id: &str, reason: &str) {
         self.path(SERVICES, id).into_iter().for_each(|path| set_aside(&path, "service", reason));
     }
 
-    /// Takes a stored check out of use, keeps its file and says so.
+    /// Moves a check's file to the `set-aside` directory and logs the reason.
     pub fn set_aside_check(&self, id: &str, reason: &str) {
         self.path(CHECKS, id).into_iter().for_each(|path| set_aside(&path, "check", reason));
     }
@@ -402,14 +403,15 @@ fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
     Ok(serde_json::from_slice(&bytes)?)
 }
 
-/// Moves a file that cannot be used to a folder beside it: nothing overwrites it there, and somebody can mend it.
+/// Moves an unusable file to a subdirectory, where nothing overwrites it and the operator can fix
+/// it.
 fn set_aside(path: &Path, what: &str, reason: &str) {
     let kept = path.with_file_name(SET_ASIDE).join(name_of(path));
     let moved = fs::DirBuilder::new().recursive(true).mode(0o700).create(path.with_file_name(SET_ASIDE));
     match moved.and_then(|()| fs::rename(path, &kept)) {
         Ok(()) => tracing::error!(
             target: "agent", error = reason, file = %kept.display(),
-            "stored {what} cannot be used and is set aside; mend the file and move it back, or register the {what} again"
+            "stored {what} cannot be used and is set aside; fix the file and move it back, or register the {what} again"
         ),
         Err(error) => tracing::error!(
             target: "agent", error = reason, file = %path.display(), move_error = %error, "stored {what} cannot be used"
@@ -417,7 +419,8 @@ fn set_aside(path: &Path, what: &str, reason: &str) {
     }
 }
 
-/// Writes a file under a temporary name and renames it; `durable` flushes the file and its directory first.
+/// Writes a file atomically through a temporary file. With `durable`, also fsyncs the file and its
+/// directory.
 pub fn write_file(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
     let directory = path.parent().expect("the file is in a directory");
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
@@ -479,7 +482,7 @@ mod tests {
         assert!(text.starts_with(r#"{"Token":"t","Service":{"ID":"w1","Service":"web","Tags":null,"#), "{text}");
         assert!(text.ends_with(r#""CreateIndex":0,"ModifyIndex":0},"Source":"remote"}"#), "{text}");
         use std::os::unix::fs::PermissionsExt;
-        let mode = |path: &Path| fs::metadata(path).expect("there").permissions().mode() & 0o777;
+        let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(path.parent().expect("a directory"))), (0o600, 0o700));
     }
 
@@ -496,7 +499,7 @@ mod tests {
         let loaded = persistence.load_services().expect("loaded");
         assert_eq!(loaded.keys().collect::<Vec<_>>(), ["good"]);
         assert!(services.join(file_name("good")).exists());
-        let kept = fs::read(services.join("set-aside/bad")).expect("a file that says nothing is kept");
+        let kept = fs::read(services.join("set-aside/bad")).expect("the corrupt file is preserved");
         assert_eq!((kept.as_slice(), services.join("bad").exists()), (b"{\"Token\":".as_slice(), false));
     }
 

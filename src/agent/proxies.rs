@@ -1,5 +1,6 @@
-//! Proxies of the mesh that run inside of the agent: one for each service that was registered with a sidecar, as long as it is there
-//! (`connect.run_sidecars`). Each answers for itself: whatever ends one starts it anew and leaves the others alone.
+//! Runs the built-in mesh proxies inside the agent (`connect.run_sidecars`), one per registered
+//! sidecar or gateway. Each is supervised separately: a failed proxy restarts without affecting the
+//! others.
 
 use super::local::content_hash;
 use super::proxy_cache::CachedSource;
@@ -29,19 +30,20 @@ use tribune_types::{
     CheckServiceNode, CheckStatus, Error, ErrorKind, GoDuration, HealthCheck, NodeService, QueryOptions, Result,
 };
 
-/// How long a question waits for another answer.
+/// Wait time of a proxy's blocking queries.
 const WAIT: GoDuration = GoDuration::secs(300);
 
-/// Pause before a proxy that failed is started anew.
+/// Delay before restarting a failed proxy or polling again for a registration.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// So much later the check that a proxy listens may still say that it does not, because it had begun before.
+/// How long after a proxy starts listening a TCP check that began earlier may still report a
+/// failure.
 const LATE: Duration = Duration::from_secs(10);
 
-/// How long connections of a service that is gone may go on.
+/// How long the connections of a deregistered proxy may drain.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// The same when the agent ends.
+/// How long connections may drain when the agent shuts down.
 const LAST_GRACE: Duration = Duration::from_secs(5);
 
 /// Name of the critical check that a proxy has while it rejects all traffic.
@@ -50,16 +52,16 @@ const CONFIGURATION_CHECK: &str = "Built-in Proxy Configuration";
 /// TTL checks that the agent made critical, by ID: their own status and output, and the output that replaced it.
 type Overridden = BTreeMap<String, (CheckStatus, String, String)>;
 
-/// The proxies that run, by the ids of their registrations.
+/// The state of the proxy supervisor.
 #[derive(Default)]
 pub(super) struct Proxies {
-    /// Follows the registrations; ends when this is dropped.
+    /// The supervisor task and its stop signal. It also stops when this is dropped.
     follower: Option<(oneshot::Sender<Duration>, JoinHandle<()>)>,
     /// `connect.allowed_proxy_dirs`.
     directories: watch::Sender<Vec<PathBuf>>,
 }
 
-/// A proxy that runs until it is told how long it may take to end.
+/// A running proxy. Sending a drain timeout on `end` stops it.
 struct Running {
     end: oneshot::Sender<Duration>,
     paths: watch::Sender<PathPolicy>,
@@ -67,7 +69,7 @@ struct Running {
 }
 
 impl Agent {
-    /// Runs proxies for the services of this agent, or no longer.
+    /// Starts or stops the supervisor of this agent's built-in proxies.
     pub(super) fn run_proxies(&self, wanted: bool) {
         let mut proxies = self.inner.proxies.lock();
         proxies.directories.send_replace(self.allowed_proxy_dirs());
@@ -157,15 +159,16 @@ impl Agent {
         }
     }
 
-    /// A proxy that is a program of its own and asks with this token. `node` is where it is registered if not with this agent.
+    /// Returns a handle for an external proxy that queries with `token`. `node` is set if the proxy
+    /// is registered on another node.
     pub fn proxy(&self, id: &str, node: Option<&str>, token: &str) -> OtherProxy {
-        // without access control all ask the same, whatever token they bring
+        // Without ACLs, ignore the token so that all proxies share cache entries.
         let token = if self.config().acl.enabled { token.to_owned() } else { String::new() };
         let (agent, node) = (Arc::downgrade(&self.inner), node.map(str::to_owned));
         OtherProxy(Arc::new(Inside { agent, proxy: id.to_owned(), node, token: Some(token) }))
     }
 
-    /// Ends all proxies, with some time for their connections.
+    /// Stops all proxies after draining their connections.
     pub(super) async fn end_proxies(&self) {
         let follower = self.inner.proxies.lock().follower.take();
         if let Some((end, task)) = follower {
@@ -174,7 +177,8 @@ impl Agent {
         }
     }
 
-    /// The token with which a proxy asks: that of its registration, else the default one. Without access control all ask the same.
+    /// Returns a proxy's token: that of its registration, or else the default. Empty if ACLs are
+    /// disabled.
     pub(super) fn token_of_proxy(&self, id: &str) -> String {
         if !self.config().acl.enabled {
             return String::new();
@@ -188,7 +192,7 @@ impl Agent {
         })
     }
 
-    /// The check that a proxy listens need not wait for its turn: it does.
+    /// Marks a proxy's "listening" check as passing without waiting for its next interval.
     fn note_listening(&self, proxy: &NodeService) {
         let checks = self.local().checks_of(&proxy.id);
         for check in checks.iter().filter(|check| check.kind == "tcp" && check.name == super::sidecar::LISTENING) {
@@ -199,7 +203,7 @@ impl Agent {
     }
 }
 
-/// Whether the agent has to run a proxy for a registration: for sidecars and gateways that have no program of their own.
+/// Returns whether the agent runs this proxy: a sidecar or gateway that has no process of its own.
 fn is_ours(service: &NodeService) -> bool {
     let is_alone = || !service.meta.as_ref().is_some_and(|meta| meta.contains_key(tribune_sidecar::OWN_PROCESS));
     let is_sidecar = service.kind == CONNECT_PROXY && service.locally_registered_as_sidecar;
@@ -215,7 +219,7 @@ fn path_policy(proxy: &str, directories: &[PathBuf], from_files: &[NodeService])
     PathPolicy { directories: directories.to_vec(), sockets }
 }
 
-/// Starts a proxy for each sidecar that is registered, and ends those whose registration is gone.
+/// Starts a proxy for each registration that needs one, and stops those that were deregistered.
 async fn follow(
     agent: Weak<Inner>,
     mut changes: watch::Receiver<u64>,
@@ -231,7 +235,7 @@ async fn follow(
         let gone: Vec<String> = running.keys().filter(|id| !wanted(id)).cloned().collect();
         for id in gone {
             if let Some(proxy) = running.remove(&id) {
-                tracing::info!(target: "agent.proxy", proxy = id, "the service is gone, and its proxy ends");
+                tracing::info!(target: "agent.proxy", proxy = id, "service was deregistered, stopping its proxy");
                 let _ = proxy.end.send(GRACE);
             }
         }
@@ -261,7 +265,7 @@ async fn follow(
     join_all(ends).await;
 }
 
-/// Runs a proxy until it is ended; one that ends by itself is started anew.
+/// Runs a proxy until it is stopped, restarting it if it fails.
 async fn keep(
     agent: Weak<Inner>,
     id: String,
@@ -277,7 +281,7 @@ async fn keep(
         let sidecar = Sidecar::start_confined(source, &id, paths.clone());
         let grace = tokio::select! {
             () = notice(&agent, &id, &sidecar) => {
-                tracing::error!(target: "agent.proxy", proxy = id, "a proxy has failed and is started anew");
+                tracing::error!(target: "agent.proxy", proxy = id, "proxy failed, restarting it");
                 None
             }
             grace = &mut ended => Some(grace.unwrap_or_default()),
@@ -297,7 +301,7 @@ async fn keep(
     }
 }
 
-/// Notes when a proxy listens for the mesh; ends when the proxy does.
+/// Updates a proxy's checks and returns when the proxy exits.
 async fn notice(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     tokio::select! {
         () = sidecar.ended() => {}
@@ -332,7 +336,7 @@ async fn note_start(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     }
     let Some(agent) = agent.upgrade().map(|inner| Agent { inner }) else { return };
     let Some(service) = agent.local().service(id) else { return };
-    tracing::info!(target: "agent.proxy", proxy = id, port = service.port, "a proxy listens");
+    tracing::info!(target: "agent.proxy", proxy = id, port = service.port, "proxy is listening");
     let noting = async {
         let mut changes = agent.local().subscribe();
         while changes.changed().await.is_ok() {
@@ -343,11 +347,11 @@ async fn note_start(agent: &Weak<Inner>, id: &str, sidecar: &Sidecar) {
     let _ = timeout(LATE, noting).await;
 }
 
-/// A proxy that is a program of its own and asks this agent.
+/// A proxy in another process that gets its configuration from this agent.
 pub struct OtherProxy(Arc<Inside>);
 
 impl OtherProxy {
-    /// Its registration, which may come after the proxy itself.
+    /// Waits for the proxy's registration, which may arrive after the proxy connects.
     pub async fn registered(&self) -> Arc<NodeService> {
         loop {
             if let Ok((service, _)) = self.0.registration(&self.0.proxy, &Seen::new()).await {
@@ -357,19 +361,19 @@ impl OtherProxy {
         }
     }
 
-    /// Follows what it is to do.
+    /// Starts watching the proxy's configuration.
     pub fn follow(&self) -> Follower {
         Follower::start(self.0.clone(), &self.0.proxy, Vec::new())
     }
 }
 
-/// The agent itself, asked about a proxy that runs in it, or that it tells what to do.
+/// A [`Source`] that serves a proxy's queries from this agent.
 pub(super) struct Inside {
     agent: Weak<Inner>,
     proxy: String,
-    /// Where it is registered, if not with this agent.
+    /// The node that the proxy is registered on, if it is not this agent.
     node: Option<String>,
-    /// The token that a proxy brings; else it is that of its registration.
+    /// The token that the proxy presented. If `None`, its registration token is used.
     token: Option<String>,
 }
 
@@ -389,13 +393,14 @@ impl Source for Inside {
             *args.options_mut() = QueryOptions { allow_stale: true, ..self.options(&agent, &Seen::new()) };
             // `call` also bypasses a server's cache of shared reads
             let reply = agent.call::<DiscoveryChainGet>(args).await?;
-            let chain = reply.chain.ok_or_else(|| Error::new("there is no chain"))?;
+            let chain = reply.chain.ok_or_else(|| Error::new("the response has no discovery chain"))?;
             Ok(Answer::Chain(Arc::new(chain)))
         })
     }
 }
 
-/// Lets some time pass before a question is asked again of whose answers nobody tells when they change.
+/// Waits for the polling interval, unless this is the first read. For data without blocking
+/// queries.
 async fn pause(seen: &Seen) {
     if !seen.is_empty() {
         sleep(POLL).await;
@@ -403,12 +408,12 @@ async fn pause(seen: &Seen) {
 }
 
 impl Inside {
-    /// The agent, asked with the token of a proxy's registration.
+    /// Creates a source that uses the proxy's registration token.
     pub(super) fn new(agent: Weak<Inner>, proxy: &str) -> Inside {
         Inside { agent, proxy: proxy.to_owned(), node: None, token: None }
     }
 
-    /// Reads through the cache of the agent, which all proxies share.
+    /// Reads through the agent cache, which all proxies share.
     pub(super) async fn read<M: ReadEndpoint>(&self, mut args: M::Args, seen: &Seen) -> Result<(Arc<M::Reply>, Seen)> {
         let agent = super::cache::upgrade(&self.agent)?;
         let options = args.options_mut();
@@ -432,7 +437,7 @@ impl Inside {
         }
     }
 
-    /// The entry of a kind and name; one that says nothing when there is none.
+    /// Returns a config entry, or its default value if it does not exist.
     async fn entry<T: Clone + Default>(
         &self,
         kind: Kind,
@@ -478,7 +483,7 @@ impl Inside {
         Ok((Arc::new(reply.nodes.clone()), seen))
     }
 
-    /// The registration, when it is another one than that with this hash.
+    /// Returns the registration once its content hash differs from `seen`.
     pub(super) async fn registration(&self, id: &str, seen: &Seen) -> Result<(Arc<NodeService>, Seen)> {
         let missing = || Error::new("the proxy is not registered");
         if let Some(node) = &self.node {
@@ -502,9 +507,9 @@ impl Inside {
     }
 
     pub(super) async fn answer(&self, question: &Question, seen: &Seen) -> Result<(Answer, Seen)> {
-        macro_rules! told {
-            ($name:ident, $asked:expr) => {{
-                let (reply, seen) = $asked.await?;
+        macro_rules! result_of {
+            ($name:ident, $future:expr) => {{
+                let (reply, seen) = $future.await?;
                 (Answer::$name(reply), seen)
             }};
         }
@@ -513,9 +518,9 @@ impl Inside {
                 if seen.is_empty() && self.node.is_none() {
                     super::cache::upgrade(&self.agent)?.wait_for_exposed_checks(id).await;
                 }
-                told!(Registration, self.registration(id, seen))
+                result_of!(Registration, self.registration(id, seen))
             }
-            Question::Roots(()) => told!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), seen)),
+            Question::Roots(()) => result_of!(Roots, self.read::<ConnectCaRoots>(DcRequest::default(), seen)),
             Question::Leaf(service) => {
                 let agent = super::cache::upgrade(&self.agent)?;
                 let (kept, _) = agent.leaf(service, None, self.options(&agent, seen)).await?;
@@ -528,27 +533,27 @@ impl Inside {
                 let answer = kept.shared();
                 (Answer::IngressLeaf(answer.body), answer.meta.index.to_string())
             }
-            Question::Intentions(service) => told!(Intentions, self.intentions("destination", service, seen)),
-            Question::IntentionsOf(service) => told!(IntentionsOf, self.intentions("source", service, seen)),
+            Question::Intentions(service) => result_of!(Intentions, self.intentions("destination", service, seen)),
+            Question::IntentionsOf(service) => result_of!(IntentionsOf, self.intentions("source", service, seen)),
             Question::OpenByDefault(_) => {
                 if !seen.is_empty() {
-                    // it needs a new agent to change
+                    // This cannot change without a restart.
                     std::future::pending::<()>().await;
                 }
                 let open = super::cache::upgrade(&self.agent)?.is_open_by_default().0;
-                (Answer::OpenByDefault(Arc::new(open)), "told".to_owned())
+                (Answer::OpenByDefault(Arc::new(open)), "static".to_owned())
             }
             Question::ProxyDefaults(()) => {
-                told!(ProxyDefaults, self.entry(Kind::ProxyDefaults, "global", seen, ProxyDefaults::of))
+                result_of!(ProxyDefaults, self.entry(Kind::ProxyDefaults, "global", seen, ProxyDefaults::of))
             }
             Question::MeshDefaults(()) => {
-                told!(MeshDefaults, self.entry(Kind::MeshDefaults, "mesh", seen, MeshDefaults::of))
+                result_of!(MeshDefaults, self.entry(Kind::MeshDefaults, "mesh", seen, MeshDefaults::of))
             }
             Question::ServiceDefaults(service) => {
-                told!(ServiceDefaults, self.entry(Kind::ServiceDefaults, service, seen, ServiceDefaults::of))
+                result_of!(ServiceDefaults, self.entry(Kind::ServiceDefaults, service, seen, ServiceDefaults::of))
             }
             Question::JwtProvider(name) => {
-                told!(JwtProvider, self.entry(Kind::JwtProvider, name, seen, JwtProvider::of))
+                result_of!(JwtProvider, self.entry(Kind::JwtProvider, name, seen, JwtProvider::of))
             }
             Question::MeshGateways(datacenter) => {
                 let query = QueryOptions { filter: ARE_MESH_GATEWAYS.to_owned(), ..Default::default() };
@@ -580,7 +585,7 @@ impl Inside {
             }
             Question::Chain(of) => {
                 let (reply, seen) = self.read::<DiscoveryChainGet>(chain(of), seen).await?;
-                let chain = reply.chain.clone().ok_or_else(|| Error::new("there is no chain"))?;
+                let chain = reply.chain.clone().ok_or_else(|| Error::new("the response has no discovery chain"))?;
                 (Answer::Chain(Arc::new(chain)), seen)
             }
             Question::Instances(of) => {
@@ -615,11 +620,11 @@ impl Inside {
             }
             Question::Domain(()) => {
                 if !seen.is_empty() {
-                    // it needs a new agent to change
+                    // This cannot change without a restart.
                     std::future::pending::<()>().await;
                 }
                 let domain = super::cache::upgrade(&self.agent)?.config().domain.trim_end_matches('.').to_owned();
-                (Answer::Domain(Arc::new(domain)), "told".to_owned())
+                (Answer::Domain(Arc::new(domain)), "static".to_owned())
             }
             Question::FederatedGateways(()) => {
                 let (reply, seen) = self.read::<FederationStateListMeshGateways>(DcRequest::default(), seen).await?;

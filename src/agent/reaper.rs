@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tribune_types::GoDuration;
 
 impl Agent {
-    /// Looks every `interval`, for ever.
+    /// Checks for overdue services at every `interval`. Never returns.
     pub(super) async fn reap_critical_services(self, interval: Duration) {
         let mut ticks = tokio::time::interval(interval.max(Duration::from_secs(1)));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -27,7 +27,8 @@ impl Agent {
         }
     }
 
-    /// Services with a check that has been critical for longer than it may, with that check and its limit.
+    /// Returns the services with a check that has been critical for too long, with that check and
+    /// its limit.
     pub(super) fn overdue_services(&self, now: Instant) -> Vec<(String, String, GoDuration)> {
         let running = self.inner.running.lock();
         let mut overdue: BTreeMap<String, (String, GoDuration)> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! What keeps an agent from starting, as far as its configuration and the files that it names tell. The start asks the same
-//! functions one after the other, `validate` all of them.
+//! Preflight validation of the configuration and the files it names. Startup runs the same
+//! validations and stops at the first error, while the `validate` command reports them all.
 
 use super::daemon::authorizer;
 use super::data_dir::valid_id;
@@ -10,33 +10,33 @@ use tribune_config::RuntimeConfig;
 use tribune_tls::Configurator;
 use tribune_types::{CheckType, Error, Result};
 
-/// Something that is wrong, and the value that is to blame for it.
+/// A configuration problem and the setting that causes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// What the start would say.
+    /// The message that startup would print.
     pub text: String,
-    /// Last part of the key.
+    /// The last segment of the setting's key.
     pub key: &'static str,
-    /// Its value; empty when no single one is to blame.
+    /// The offending value, or empty if there is no single one.
     pub value: String,
 }
 
 impl Refusal {
-    /// What is wrong with the value of a key.
+    /// Creates a problem for the given setting and value.
     pub fn new(error: impl ToString, key: &'static str, value: &str) -> Refusal {
         Refusal { text: error.to_string(), key, value: value.to_owned() }
     }
 }
 
-/// Words that a setting cannot have.
+/// Rejects settings with an invalid enum value.
 ///
 /// # Errors
-/// What is wrong with the first of them.
+/// Returns the error for the first such setting.
 pub(super) fn words(config: &RuntimeConfig) -> Result<()> {
     config.refused.first().map_or(Ok(()), |refused| Err(Error::new(&refused.text)))
 }
 
-/// All reasons for which an agent with this configuration would not start.
+/// Returns every problem that would prevent an agent from starting with this configuration.
 pub fn refusals(config: &RuntimeConfig) -> Vec<Refusal> {
     let last = |path: &'static str| path.rsplit('.').next().unwrap_or(path);
     let words = config.refused.iter();
@@ -80,17 +80,17 @@ pub fn refusals(config: &RuntimeConfig) -> Vec<Refusal> {
     found
 }
 
-/// Checks that can start and never succeed: their program is not on this machine.
+/// Returns warnings for script checks whose program does not exist on this machine.
 pub fn doubts(config: &RuntimeConfig) -> Vec<Refusal> {
     let of_services = config.services.iter().flat_map(|definition| &definition.checks);
     let checks = of_services.chain(config.checks.iter().map(|definition| &definition.check));
     let scripts = checks.filter(|check| CheckKind::of(check) == Some(CheckKind::Script));
     let programs = scripts.filter_map(|check| check.script_args.as_ref()?.first());
     let missing = programs.filter(|program| program.contains('/') && !Path::new(program).exists());
-    missing.map(|program| Refusal::new(format!("There is no program {program} for a check"), "args", program)).collect()
+    missing.map(|program| Refusal::new(format!("Check program {program} does not exist"), "args", program)).collect()
 }
 
-/// Whether a check of the configuration may run here.
+/// Fails if the check is a script or Docker check and those are disabled.
 fn may_run(config: &RuntimeConfig, check: &CheckType) -> Result<()> {
     match CheckKind::of(check) {
         Some(CheckKind::Script | CheckKind::Docker) => checks::script_permission(
@@ -102,12 +102,12 @@ fn may_run(config: &RuntimeConfig, check: &CheckType) -> Result<()> {
     }
 }
 
-/// The word of a command that is the easiest to find again.
+/// Returns the longest script argument, which is the easiest to locate in the source file.
 fn longest(check: &CheckType) -> &str {
     check.script_args.iter().flatten().max_by_key(|word| word.len()).map_or("", String::as_str)
 }
 
-/// Which file of the TLS settings an error is about.
+/// Returns the key and path of the TLS file that an error message mentions.
 fn file_in<'a>(config: &'a RuntimeConfig, error: &str) -> (&'static str, &'a str) {
     let blocks = [&config.tls.internal_rpc, &config.tls.https, &config.tls.grpc];
     let files = blocks.into_iter().flat_map(|block| {

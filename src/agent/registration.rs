@@ -1,4 +1,4 @@
-//! Registration of services and checks: what a definition becomes, what is undone when a part of it fails, what is stored
+//! Service and check registration: defaults, rollback on partial failure, and persistence
 //! (`spec/services-and-checks.md` 1 to 4).
 
 use super::local::{unknown_check, unknown_service};
@@ -14,7 +14,7 @@ use tribune_types::service::CONNECT_PROXY;
 use tribune_types::{CheckStatus, CheckType, Error, GoDuration, HealthCheck, NodeService, Result, ServiceAddress};
 use tribune_types::{bounds, validate};
 
-/// Shortest interval of a check.
+/// Minimum interval of a check.
 const MIN_INTERVAL: GoDuration = GoDuration::secs(1);
 
 impl From<Source> for CheckSource {
@@ -34,11 +34,11 @@ pub(super) enum Persist {
 }
 
 impl Agent {
-    /// Registers or replaces a service with its checks (`spec/services-and-checks.md` 1); the catalog has it when this
-    /// returns, unless no server could be reached.
+    /// Registers or replaces a service and its checks (`spec/services-and-checks.md` 1). The
+    /// catalog is updated before this returns, unless no server is reachable.
     ///
     /// # Errors
-    /// What is wrong with the definition. Nothing of it stays.
+    /// Returns an error if the definition is invalid. The registration is then rolled back.
     pub fn register_service(&self, registration: ServiceRegistration) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             {
@@ -107,7 +107,7 @@ impl Agent {
         }
         let definitions = with_ids(&service, checks);
         for definition in &definitions {
-            // before anything of an older registration is replaced
+            // Validate before replacing any part of an existing registration.
             self.prepare(
                 &definition.check_id,
                 &self.run_of(&row_of(&service, definition), definition, &token, source).0,
@@ -116,7 +116,7 @@ impl Agent {
         let known_service = self.local().service(&service.id).is_some();
         let known_checks: BTreeSet<String> = self.local().checks().into_keys().collect();
         for other in self.local().services().keys().filter(|other| is_namesake(other, &service.id)) {
-            tracing::warn!(target: "agent", service = %service.id, replaced = %other, "the catalog does not tell these ids apart");
+            tracing::warn!(target: "agent", service = %service.id, replaced = %other, "replacing a service whose ID differs only in case");
             self.drop_service(other);
         }
         self.inner.local.add_service(service.clone(), &token, source.is_local());
@@ -158,10 +158,11 @@ impl Agent {
         stored.map_err(|error| Error::new(format!("failed to persist service {:?}: {error}", service.id)))
     }
 
-    /// Registers or replaces a check; `check` has at least an id, `definition` says how it runs.
+    /// Registers or replaces a check. `check` must have an ID, and `definition` specifies how it
+    /// runs.
     ///
     /// # Errors
-    /// What is wrong with the definition.
+    /// Returns an error if the definition is invalid.
     pub fn register_check<'a>(
         &'a self,
         check: HealthCheck,
@@ -180,9 +181,11 @@ impl Agent {
         })
     }
 
-    /// Adds a check to the local state and starts it. A check that exists keeps its status, and as long as it looks at the
-    /// same thing its output; when nothing about it is new, it goes on running. A new one takes up its last result from before
-    /// a restart. Nothing changes when the definition cannot run.
+    /// Adds a check to the local state and starts it.
+    ///
+    /// An existing check retains its status, and its output if the target is the same. If its
+    /// definition is unchanged, it is not restarted. A new check restores its persisted result.
+    /// Nothing changes if the definition cannot run.
     pub(super) fn add_check(
         &self,
         mut check: HealthCheck,
@@ -239,7 +242,8 @@ impl Agent {
         stored
     }
 
-    /// How a check is to run: with its own token, that of its service, or the agent's; and the port of a proxy that it has then.
+    /// Returns a check's run parameters and its exposed proxy port. The token is the check's, or
+    /// else the service's, or else the default token.
     fn run_of(&self, check: &HealthCheck, definition: &CheckType, token: &str, source: Source) -> (Run, i64) {
         let service_token = self.local().service_token(&check.service_id);
         let own = [token, service_token.as_deref().unwrap_or_default()];
@@ -254,7 +258,7 @@ impl Agent {
         checks::prepare(spec, &self.check_env())
     }
 
-    /// Whether a running check of this id asks the same question, however often.
+    /// Returns whether the running check with this ID probes the same target.
     fn looks_at_the_same(&self, id: &str, run: &Run) -> bool {
         let running = self.inner.running.lock();
         running.get(id).is_some_and(|running| question(&running.run.definition) == question(&run.definition))
@@ -262,7 +266,7 @@ impl Agent {
 
     pub(super) fn start_check(&self, id: &str, run: Run, prepared: Prepared, kept: Option<PersistedCheckState>) {
         let mut running = self.inner.running.lock();
-        // clients register again and again: that must not keep a check from its next run, nor a count from its threshold
+        // Clients re-register often, which must not reset the check's timer or threshold counts.
         if running.get(id).is_some_and(|running| running.run == run && running.handle.kind() != CheckKind::Ttl) {
             return;
         }
@@ -284,7 +288,7 @@ impl Agent {
         });
         let ttl = definition.map(|definition| definition.ttl.to_std()).unwrap_or_default();
         let stored = match stored {
-            // the status with which a client registers is its first word, and good for as long as any other
+            // The initial status counts as the first TTL update and lasts as long as any other.
             Ok(()) if !ttl.is_zero() && check.status != CheckStatus::Critical.as_str() => {
                 self.inner.persistence.store_check_state(id, &check.status, &check.output, ttl)
             }
@@ -296,7 +300,7 @@ impl Agent {
     /// Removes a service, its checks, and the sidecar registered with it.
     ///
     /// # Errors
-    /// 404 for an unknown id.
+    /// Returns 404 if the ID is unknown.
     pub fn deregister_service<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             {
@@ -321,7 +325,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Forgets a service and its checks, here and on disk.
+    /// Removes a service and its checks from memory and disk.
     fn drop_service(&self, id: &str) {
         let stood_for = self.local().service(id).filter(|service| self.exposes(service));
         self.local().checks_of(id).iter().for_each(|check| self.drop_check(&check.check_id));
@@ -333,7 +337,7 @@ impl Agent {
         tracing::debug!(target: "agent", service = id, "removed service");
     }
 
-    /// Stops and forgets a check, here and on disk.
+    /// Stops a check and removes it from memory and disk.
     fn drop_check(&self, id: &str) {
         self.inner.running.lock().remove(id);
         self.inner.exposed.free(id);
@@ -348,7 +352,7 @@ impl Agent {
     /// Removes a check.
     ///
     /// # Errors
-    /// 404 for an unknown id.
+    /// Returns 404 if the ID is unknown.
     pub fn deregister_check<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             {
@@ -369,7 +373,8 @@ impl Agent {
     /// Sets the status of a TTL check and restarts its timer.
     ///
     /// # Errors
-    /// 404 for an unknown id; `CheckID "x" does not have associated TTL` for another kind of check.
+    /// Returns 404 if the ID is unknown, or `CheckID "x" does not have associated TTL` for another
+    /// type of check.
     pub fn update_ttl_check(&self, id: &str, status: CheckStatus, output: &str) -> Result<()> {
         self.local().check(id).ok_or_else(|| unknown_check(id))?;
         let running = self.inner.running.lock();
@@ -383,15 +388,15 @@ impl Agent {
     }
 }
 
-/// Refuses a new id that the catalog takes for one that is registered: it compares them without case, and the two would replace
-/// each other there for ever.
+/// Rejects a new ID that differs from a registered one only in case. The catalog is
+/// case-insensitive, so the two would overwrite each other on every sync.
 fn refuse_twin<T>(what: &str, id: &str, known: &BTreeMap<String, T>) -> Result<()> {
     if known.contains_key(id) {
         return Ok(());
     }
     match known.keys().find(|other| is_same(other, id)) {
         Some(other) => {
-            let why = "in case alone, and the catalog keeps only one of them";
+            let why = "only in case, but catalog IDs are case-insensitive";
             Err(Error::bad_request(format!("{what} ID {id:?} differs from {other:?} {why}")))
         }
         None => Ok(()),
@@ -425,8 +430,8 @@ pub(super) fn complete(service: &mut NodeService) -> Result<()> {
     Ok(())
 }
 
-/// Another spelling of an id. The catalog has one row for both, so each sync would replace one by the other: the later
-/// registration takes the place of the earlier.
+/// Returns whether two IDs differ only in case. They share one catalog row, so the later
+/// registration replaces the earlier.
 fn is_namesake(other: &str, id: &str) -> bool {
     other != id && is_same(other, id)
 }
@@ -435,7 +440,7 @@ fn is_label(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-/// Says which names DNS cannot answer for.
+/// Logs service names and tags that are not valid DNS labels.
 fn warn_about_names(service: &NodeService) {
     const MAX_LABEL: usize = 63;
     let name = service.service.as_str();
@@ -470,12 +475,12 @@ pub(super) fn with_ids(service: &NodeService, mut checks: Vec<CheckType>) -> Vec
     checks
 }
 
-/// Go's text of a duration, or nothing for zero.
+/// Formats a duration as Go does, or returns an empty string for zero.
 fn shown(duration: GoDuration) -> String {
     if duration.is_zero() { String::new() } else { duration.to_string() }
 }
 
-/// The row of a service's check before it ran.
+/// Returns the initial catalog row of a service's check.
 fn row_of(service: &NodeService, definition: &CheckType) -> HealthCheck {
     HealthCheck {
         check_id: definition.check_id.clone(),
@@ -492,7 +497,7 @@ fn row_of(service: &NodeService, definition: &CheckType) -> HealthCheck {
     }
 }
 
-/// What a check looks at, without how often, how patiently and under which name.
+/// Strips a definition down to its target, dropping names, timing and thresholds.
 fn question(definition: &CheckType) -> CheckType {
     CheckType {
         check_id: String::new(),
@@ -511,7 +516,7 @@ fn question(definition: &CheckType) -> CheckType {
     }
 }
 
-/// Raises what is below a minimum, and says so.
+/// Raises intervals to their minimums and logs a warning.
 fn with_minimums(check: &HealthCheck, mut definition: CheckType, config: &tribune_config::RuntimeConfig) -> CheckType {
     let id = check.check_id.as_str();
     if definition.interval.0 > 0 && definition.interval < MIN_INTERVAL {
@@ -537,7 +542,7 @@ impl Agent {
         }
     }
 
-    /// The local state, shared.
+    /// Returns a shared handle to the local state.
     pub(super) fn shared_local(&self) -> Arc<super::LocalState> {
         self.inner.local.clone()
     }

@@ -7,14 +7,14 @@ use tribune_telemetry::{audit, logging, metrics};
 use tribune_types::{Error, Result};
 
 impl Agent {
-    /// Reads the configuration again and applies what can change while running.
+    /// Reloads the configuration and applies the settings that can change at runtime.
     ///
     /// # Errors
-    /// The configuration error; the old configuration stays.
+    /// Returns an error if the configuration is invalid. The old one then stays in effect.
     pub fn reload(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             notify::reloading();
-            // whatever the configuration says now: this is how logrotate tells that it has moved the files
+            // Always reopen the logs, since logrotate signals a rotation with a reload.
             logging::reopen();
             audit::reopen();
             let result = self.reload_from_sources().await;
@@ -35,7 +35,7 @@ impl Agent {
         let _one_at_a_time = self.inner.registration.lock().await;
         let Reloaded { config, needs_restart } =
             self.config().reloaded(&loaded.config).map_err(|error| Error::new(error.to_string()))?;
-        // files that cannot be used leave everything as it was
+        // Validate first, so that unusable files change nothing.
         super::watches::check(&config)?;
         let tls = self.tls().prepare(super::tls::settings(&config));
         let tls = tls.map_err(|error| Error::new(format!("Failed reloading tls configuration: {error}")))?;
@@ -57,7 +57,7 @@ impl Agent {
         self.inner.config.store(std::sync::Arc::new(config.clone()));
         self.reload_definitions(&config)?;
         if tokens != self.tokens().get() {
-            // what servers refused may be permitted now
+            // The new tokens may permit writes that were denied before.
             self.notice_server();
         }
         self.run_proxies(config.run_sidecars);

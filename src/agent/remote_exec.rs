@@ -1,5 +1,6 @@
-//! Commands that `exec` sends to agents (`spec/semantics.md` 19.3): read the job under the session's keys, run it, and write
-//! acknowledgement, output and exit code beside it. Off unless `disable_remote_exec` is false.
+//! Remote execution for the `exec` command (`spec/semantics.md` 19.3). Reads the job from the KV
+//! store under the session's prefix, runs it, and writes back an ack, the output and the exit code.
+//! Disabled unless `disable_remote_exec` is false.
 
 use super::Agent;
 use super::events::Event;
@@ -14,16 +15,16 @@ use tribune_rpc::method::{KvsApply, KvsGet};
 use tribune_types::requests::KeyRequest;
 use tribune_types::{Blob, DirEntry, Error, GoDuration, KvOp, KvRequest, QueryOptions, Result};
 
-/// Output is sent at the latest when it has this size.
+/// Maximum size of an output chunk in bytes.
 const CHUNK: usize = 4096;
-/// Output is sent when nothing more came for this time.
+/// Buffered output is flushed after this much idle time.
 const IDLE: Duration = Duration::from_millis(500);
-/// Shortest time between heartbeats, whatever the job says.
+/// Lower bound for the job's heartbeat interval.
 const MIN_HEARTBEAT: Duration = Duration::from_millis(100);
-/// Exit code of what could not be started, or not be reported.
+/// Exit code reported if the command cannot be started or its output cannot be written.
 const BROKEN: i32 = 255;
 
-/// Where the job is, from the event's payload.
+/// The event payload, which locates the job in the KV store.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Call {
@@ -31,7 +32,7 @@ struct Call {
     session: String,
 }
 
-/// What is to run: exactly one of the first three.
+/// A job specification. Exactly one of `command`, `args` and `script` is set.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Job {
@@ -79,7 +80,8 @@ impl Execution<'_> {
         self.agent.tokens().agent()
     }
 
-    /// The job; none when it is gone already. Any server may know it; if it does not, the leader is asked.
+    /// Reads the job, or returns `None` if it is gone. Tries a stale read first, then a consistent
+    /// one.
     async fn job(&self) -> Result<Option<Job>> {
         for allow_stale in [true, false] {
             let query = QueryOptions {
@@ -97,7 +99,7 @@ impl Execution<'_> {
         Ok(None)
     }
 
-    /// Writes one of this node's keys under the job's session, so that it ends with it.
+    /// Writes one of this node's keys, locked by the job's session so that it goes away with it.
     async fn write(&self, name: &str, value: Bytes) -> Result<()> {
         let dir_ent = DirEntry {
             key: self.key(&format!("{}/{name}", self.agent.config().node_name)),
@@ -125,7 +127,7 @@ impl Execution<'_> {
         running.process.child.wait().await.map_or(1, exit_code)
     }
 
-    /// Sends output in pieces until there is no more; an empty piece says that the command is still at work.
+    /// Streams output in chunks until it ends. An empty chunk is a heartbeat.
     async fn send_output(&self, output: &mut process::Running, heartbeat: Duration) -> Result<()> {
         let mut number = 0;
         let mut pieces = Pieces::new(output, heartbeat, IDLE);
@@ -137,12 +139,12 @@ impl Execution<'_> {
     }
 }
 
-/// Output cut into pieces.
+/// Splits a command's output into chunks.
 struct Pieces<'a> {
     output: &'a mut process::Running,
-    /// Silence after which an empty piece is due.
+    /// Idle time after which an empty chunk is sent.
     heartbeat: Duration,
-    /// Silence after which a piece is complete.
+    /// Idle time after which a partial chunk is flushed.
     idle: Duration,
     held: BytesMut,
     ended: bool,
@@ -153,7 +155,8 @@ impl<'a> Pieces<'a> {
         Pieces { output, heartbeat, idle, held: BytesMut::with_capacity(CHUNK), ended: false }
     }
 
-    /// The next piece: full, or followed by silence, or the last; empty as a heartbeat; none at the end.
+    /// Returns the next chunk when it is full, idle or the last. An empty chunk is a heartbeat, and
+    /// `None` marks the end.
     async fn next(&mut self) -> std::io::Result<Option<Bytes>> {
         while !self.ended && self.held.len() < CHUNK {
             let patience = if self.held.is_empty() { self.heartbeat } else { self.idle };
@@ -171,10 +174,10 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// A command with its output; dropping it kills the command.
+/// A running command. Dropping it kills the process.
 struct Running {
     process: process::Running,
-    /// Holds the script while it runs.
+    /// The directory that contains the script.
     _script: Option<tempdir::Folder>,
 }
 
@@ -199,29 +202,29 @@ fn start(job: &Job) -> Result<Running, String> {
     Ok(Running { process, _script: script })
 }
 
-/// 1 for a command that ended without a code of its own.
+/// Returns the exit code, or 1 if the process was killed by a signal.
 fn exit_code(status: ExitStatus) -> i32 {
     status.code().unwrap_or(1)
 }
 
-/// A folder of our own that goes away with its owner.
+/// A temporary directory that is deleted on drop.
 mod tempdir {
     use std::io;
     use std::os::unix::fs::DirBuilderExt;
     use std::path::{Path, PathBuf};
 
-    /// The folder.
+    /// Owns the directory.
     pub struct Folder(PathBuf);
 
     impl Folder {
-        /// A new one that nobody else can enter.
+        /// Creates a directory that only the current user can access.
         pub fn new() -> io::Result<Folder> {
             let path = std::env::temp_dir().join(format!("rexec-{}", uuid::Uuid::new_v4()));
             std::fs::DirBuilder::new().mode(0o700).create(&path)?;
             Ok(Folder(path))
         }
 
-        /// Where it is.
+        /// Returns the directory's path.
         pub fn path(&self) -> &Path {
             &self.0
         }
@@ -243,7 +246,7 @@ mod tests {
         serde_json::from_str(text).expect("a job")
     }
 
-    /// What a job prints, in one piece, and its exit code.
+    /// Runs a job and returns its output and exit code.
     async fn outcome(text: &str) -> (String, i32) {
         let mut running = start(&job(text)).expect("starts");
         let mut pieces = Pieces::new(&mut running.process, Duration::from_secs(60), IDLE);
@@ -288,13 +291,13 @@ mod tests {
         let mut output = process::Running::start(Command::new("cat").stdin(Stdio::piped())).expect("starts");
         let mut writer = output.child.stdin.take().expect("a pipe");
         let (soon, never) = (Duration::from_millis(1), Duration::from_secs(600));
-        writer.write_all(b"ab").await.expect("room");
+        writer.write_all(b"ab").await.expect("written");
         let mut pieces = Pieces::new(&mut output, never, soon);
         assert_eq!(pieces.next().await.expect("a pipe"), Some(Bytes::from("ab")));
         let mut pieces = Pieces::new(&mut output, soon, never);
         assert_eq!(pieces.next().await.expect("a pipe"), Some(Bytes::new()), "a heartbeat");
         let mut pieces = Pieces::new(&mut output, never, never);
-        writer.write_all(&[b'x'; CHUNK + 1]).await.expect("room");
+        writer.write_all(&[b'x'; CHUNK + 1]).await.expect("written");
         drop(writer);
         assert_eq!(pieces.next().await.expect("a pipe").map(|piece| piece.len()), Some(CHUNK));
         assert_eq!(pieces.next().await.expect("a pipe"), Some(Bytes::from("x")));

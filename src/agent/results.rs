@@ -1,8 +1,9 @@
-//! The last results of checks on disk, so that a restart takes no healthy service out of discovery
-//! (`spec/services-and-checks.md` 9).
+//! Persists the latest check results, so that a restart does not take healthy services out of
+//! discovery (`spec/services-and-checks.md` 9).
 //!
-//! A TTL check is stored with each word of its client. All others are stored here when their status changes, and again before
-//! the time of the stored result is over: that one is good for one interval, however the agent ends.
+//! TTL checks are stored on every update, elsewhere. Other checks are stored here when their status
+//! changes and again before the stored result expires, so it stays valid for at least one interval
+//! after a crash.
 
 use super::Agent;
 use std::collections::BTreeMap;
@@ -11,24 +12,24 @@ use std::time::{Duration, Instant};
 use tribune_checks::CheckKind;
 use tribune_types::HealthCheck;
 
-/// Results that come within this time are stored together.
+/// Results that arrive within this window are written together.
 const GATHER: Duration = Duration::from_secs(1);
 
-/// A result is good for at least this time, because an upgrade or a reboot takes a while.
+/// Minimum validity of a stored result, to cover an upgrade or a reboot.
 const LEAST: Duration = Duration::from_secs(60);
 
-/// What is on disk of a check.
+/// The last persisted status of a check.
 pub(super) struct Stored {
     status: String,
-    /// When the result is written again.
+    /// When to write the result again.
     due: Instant,
 }
 
-/// What is on disk, by check.
+/// Persisted statuses by check ID.
 pub(super) type Results = BTreeMap<String, Stored>;
 
 impl Agent {
-    /// Stores results as they come, for ever.
+    /// Persists results as they change. Never returns.
     pub(super) async fn keep_results(self) {
         let mut changes = self.local().subscribe();
         loop {
@@ -40,31 +41,31 @@ impl Agent {
         }
     }
 
-    /// Writes the results that are not on disk or will soon be too old there.
+    /// Writes the results that have changed or will soon expire on disk.
     pub(super) fn store_results(&self) {
         let now = Instant::now();
         for (check, time) in self.results() {
             let id = &check.check_id;
             let mut results = self.inner.results.lock();
             let is_stored = results.get(id).is_some_and(|stored| stored.status == check.status && now < stored.due);
-            // one that was removed meanwhile leaves nothing behind
+            // Do not recreate the file of a check that was just removed.
             if is_stored || !self.inner.running.lock().contains_key(id) {
                 continue;
             }
             if let Err(error) = self.inner.persistence.store_check_state(id, &check.status, &check.output, time * 2) {
-                tracing::warn!(target: "agent", check = %id, error = %error, "cannot store the result of a check");
+                tracing::warn!(target: "agent", check = %id, error = %error, "failed to store a check result");
                 return;
             }
             results.insert(id.clone(), Stored { status: check.status.clone(), due: now + time });
         }
     }
 
-    /// Forgets the stored result of a check.
+    /// Stops tracking the persisted result of a check.
     pub(super) fn forget_result(&self, id: &str) {
         self.inner.results.lock().remove(id);
     }
 
-    /// Checks that run by themselves, with the time for which a result is good.
+    /// Returns all non-TTL checks and how long their results stay valid.
     fn results(&self) -> Vec<(Arc<HealthCheck>, Duration)> {
         let running = self.inner.running.lock();
         let own = running.iter().filter(|(_, running)| running.handle.kind() != CheckKind::Ttl);

@@ -8,15 +8,15 @@ use tribune_types::service::{CONNECT_PROXY, ConnectProxyConfig, PROXY_SUFFIX, Se
 use tribune_types::value::null_default;
 use tribune_types::{CheckType, Error, GoDuration, Locality, NodeService, Result, StringMap, Weights};
 
-/// Name of the check that a proxy listens.
+/// Name of a sidecar's default TCP check.
 pub const LISTENING: &str = "Connect Sidecar Listening";
 
-/// Id of a service's sidecar.
+/// Returns the ID of a service's sidecar.
 pub fn sidecar_id(service_id: &str) -> String {
     format!("{service_id}{PROXY_SUFFIX}")
 }
 
-/// The nested definition, in API names.
+/// The nested `SidecarService` definition.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Definition {
@@ -44,11 +44,11 @@ struct Definition {
     token: String,
 }
 
-/// Takes the sidecar out of a registration and completes it from its parent. `used` are the ports of all services of the
-/// agent; `current` is the port of a sidecar that is registered already.
+/// Removes the sidecar definition from a registration and fills in defaults from the parent. `used`
+/// holds the ports of all local services, and `current` the port of an already registered sidecar.
 ///
 /// # Errors
-/// `Invalid SidecarService: ...`, or that no port is left.
+/// Returns `Invalid SidecarService: ...`, or an error if no port is available.
 pub fn take(
     parent: &mut ServiceRegistration,
     ports: RangeInclusive<i64>,
@@ -121,7 +121,7 @@ fn free_port(ports: RangeInclusive<i64>, used: &BTreeSet<i64>, current: Option<i
     })
 }
 
-/// The proxy listens, and its service is healthy.
+/// Returns the default checks: a TCP check of the proxy and an alias of its service.
 fn default_checks(sidecar: &NodeService, parent_id: &str) -> Vec<CheckType> {
     let address = match sidecar.address.as_str() {
         "" => sidecar.proxy.local_service_address.as_str(),
@@ -142,7 +142,6 @@ fn default_checks(sidecar: &NodeService, parent_id: &str) -> Vec<CheckType> {
     ]
 }
 
-/// Only what came from a file may be called local.
 impl Source {
     /// True for configuration files.
     pub fn is_local(self) -> bool {

@@ -1,37 +1,38 @@
-//! Sockets for clients (`client_addr`): a wildcard address serves IPv4 and IPv6.
+//! Opens the sockets for `client_addr`. Wildcard addresses are dual-stack.
 
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, UdpSocket};
 
-/// Waiting connections.
+/// The listen backlog.
 const BACKLOG: i32 = 1024;
 
-/// Listens for connections on one of the addresses of a listener.
+/// Opens a TCP listener on `address`, which is one of `all` addresses for a protocol.
 ///
 /// # Errors
-/// The address cannot be bound.
+/// Returns an error if the address cannot be bound.
 pub fn tcp(address: SocketAddr, all: &[SocketAddr]) -> io::Result<TcpListener> {
     let socket = open(address, all, Type::STREAM)?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }
 
-/// Takes packets on one of the addresses of a listener.
+/// Opens a UDP socket on `address`, which is one of `all` addresses for a protocol.
 ///
 /// # Errors
-/// The address cannot be bound.
+/// Returns an error if the address cannot be bound.
 pub fn udp(address: SocketAddr, all: &[SocketAddr]) -> io::Result<UdpSocket> {
     UdpSocket::from_std(open(address, all, Type::DGRAM)?.into())
 }
 
-/// `client` as clients write it: a socket for both families shows IPv4 addresses as IPv6 ones.
+/// Converts an IPv4-mapped address from a dual-stack socket back to IPv4.
 pub fn plain(client: SocketAddr) -> SocketAddr {
     SocketAddr::new(client.ip().to_canonical(), client.port())
 }
 
-/// `0.0.0.0` and `::` both mean every address of the machine, unless the list names some of the other family itself.
+/// Returns whether to bind dual-stack: `address` is a wildcard and `all` has no address of the
+/// other family on that port.
 fn serves_both(address: SocketAddr, all: &[SocketAddr]) -> bool {
     let other_family = |other: &SocketAddr| other.port() == address.port() && other.is_ipv4() != address.is_ipv4();
     address.ip().is_unspecified() && !all.iter().any(other_family)
@@ -58,7 +59,7 @@ fn bind(address: SocketAddr, kind: Type, one_family: bool) -> io::Result<Socket>
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     socket.set_nonblocking(true)?;
     if kind == Type::STREAM {
-        // A port of our last life may still be in its final waits.
+        // Connections of the previous process may still be in TIME_WAIT.
         socket.set_reuse_address(true)?;
     }
     if address.is_ipv6() {

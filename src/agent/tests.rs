@@ -1,4 +1,4 @@
-//! Registrations on an agent without a server: what becomes of definitions, what is undone, what survives a restart.
+//! Registration tests on an agent without servers: defaults, rollback and persistence.
 
 use super::*;
 use std::path::Path;
@@ -66,7 +66,7 @@ async fn checks_of_a_service_get_ids_names_and_the_service_gets_addresses() {
     let replacing = ServiceRegistration { replace_existing_checks: true, ..web(vec![ttl("own")]) };
     agent.register_service(replacing).await.expect("valid");
     assert_eq!(ids(agent.local().checks()), ["own"]);
-    let check = agent.local().check("own").expect("there");
+    let check = agent.local().check("own").expect("exists");
     assert_eq!((check.name.as_str(), check.kind.as_str()), ("Service 'web' check", "ttl"));
     assert_eq!((check.status.as_str(), check.interval.as_str()), ("critical", ""));
     let service = agent.local().service("web").expect("its id is its name");
@@ -106,7 +106,7 @@ async fn a_ttl_check_keeps_its_state_when_it_is_registered_again_and_after_a_res
     assert!(again.local().services().is_empty() && again.local().checks().is_empty());
 }
 
-/// A check that runs once in the time of a test.
+/// Returns a script check whose interval is so long that it runs only once.
 fn script(line: &str) -> CheckType {
     let args = ["/bin/sh", "-c", line].map(str::to_owned).to_vec();
     CheckType {
@@ -118,7 +118,7 @@ fn script(line: &str) -> CheckType {
 }
 
 fn state(agent: &Agent) -> (String, String) {
-    let check = agent.local().check("c").expect("there");
+    let check = agent.local().check("c").expect("exists");
     (check.status.clone(), check.output.clone())
 }
 
@@ -156,7 +156,7 @@ async fn a_refused_definition_leaves_the_check_that_runs_alone() {
     };
     agent.register_service(moved).await.expect_err("scripts are off");
     assert_eq!(state(&agent), told("passing", "fine"));
-    assert_eq!(agent.local().service("web").expect("there").port, 80);
+    assert_eq!(agent.local().service("web").expect("exists").port, 80);
     agent.update_ttl_check("c", CheckStatus::Warning, "it still listens").expect("a TTL check");
 }
 
@@ -196,7 +196,7 @@ async fn stored_files_that_cannot_be_used_are_set_aside_and_the_rest_goes_on() {
     };
     let of_web =
         files("services").into_iter().find(|path| std::fs::read_to_string(path).expect("text").contains("\"web\""));
-    std::fs::write(of_web.expect("stored"), "{\"Token\"").expect("damaged");
+    std::fs::write(of_web.expect("stored"), "{\"Token\"").expect("corrupted");
     let restarted = agent_with(config(directory.path())).await;
     restarted.load_definitions(&restarted.config()).expect("the rest is readable");
     assert_eq!(
@@ -204,7 +204,7 @@ async fn stored_files_that_cannot_be_used_are_set_aside_and_the_rest_goes_on() {
         (vec!["other".into()], vec!["d".into()])
     );
     assert_eq!((files("services").len(), files("services/set-aside").len()), (1, 1));
-    assert_eq!((files("checks").len(), files("checks/set-aside").len()), (1, 1), "its check waits with it");
+    assert_eq!((files("checks").len(), files("checks/set-aside").len()), (1, 1), "its check is set aside too");
 }
 
 #[tokio::test]
@@ -268,7 +268,7 @@ async fn a_sidecar_comes_and_goes_with_its_service() {
     registration.service.connect.sidecar_service = Some(Box::new(serde_json::json!({})));
     agent.register_service(registration).await.expect("valid");
     assert_eq!(ids(agent.local().services()), ["web", "web-sidecar-proxy"]);
-    assert_eq!(agent.local().service("web-sidecar-proxy").expect("there").port, 21000);
+    assert_eq!(agent.local().service("web-sidecar-proxy").expect("exists").port, 21000);
     let restarted = agent_with(config(directory.path())).await;
     restarted.load_definitions(&restarted.config()).expect("readable");
     restarted.deregister_service("web").await.expect("known");
@@ -310,7 +310,7 @@ async fn files_win_over_what_was_stored_and_a_reload_drops_what_they_no_longer_s
     }];
     let restarted = agent_with(with_files.clone()).await;
     restarted.load_definitions(&with_files).expect("readable");
-    assert_eq!(restarted.local().service("web").expect("there").port, 81);
+    assert_eq!(restarted.local().service("web").expect("exists").port, 81);
     assert_eq!(ids(restarted.inner.persistence.load_services().expect("readable")), ["api"]);
     assert_eq!(ids(restarted.local().checks()), ["node", "old", "service:web"]);
 
@@ -328,7 +328,7 @@ async fn services_critical_for_too_long_are_overdue() {
     let check = CheckType { deregister_critical_service_after: GoDuration::secs(1), ..ttl("c") };
     agent.register_service(web(vec![check])).await.expect("valid");
     let at = |seconds| Instant::now() + Duration::from_secs(seconds);
-    assert!(agent.overdue_services(at(59)).is_empty(), "a minute is the least");
+    assert!(agent.overdue_services(at(59)).is_empty(), "the minimum is one minute");
     assert_eq!(agent.overdue_services(at(61)), [("web".into(), "c".into(), GoDuration::secs(60))]);
     agent.update_ttl_check("c", CheckStatus::Passing, "").expect("a TTL check");
     assert!(agent.overdue_services(at(3000)).is_empty());

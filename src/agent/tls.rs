@@ -1,4 +1,4 @@
-//! What the configuration of an agent means for TLS.
+//! Derives TLS settings from the agent's configuration and reports certificate expiry.
 
 use super::Inner;
 use std::sync::{Arc, Weak};
@@ -8,13 +8,13 @@ use tribune_rpc::{Secured, Security};
 use tribune_telemetry::metrics::Gauge;
 use tribune_tls::{Configurator, Settings};
 
-/// Seconds to the end of the certificate; of several the one that ends first.
+/// Seconds until the earliest certificate expiry.
 static EXPIRY: Gauge = Gauge::new("agent.tls.cert.expiry");
 
 /// Time between reports, a little shorter than the metrics interval so that each interval has one.
 const PERIOD: Duration = Duration::from_secs(9);
 
-/// The settings of all ports.
+/// Returns the TLS settings for all listeners.
 pub(super) fn settings(config: &RuntimeConfig) -> Settings {
     Settings {
         tls: config.tls.clone(),
@@ -26,12 +26,12 @@ pub(super) fn settings(config: &RuntimeConfig) -> Settings {
     }
 }
 
-/// Wraps connections to and from servers.
+/// Returns the TLS wrapper for RPC connections.
 pub(super) fn security(tls: &Arc<Configurator>) -> Arc<dyn Security> {
     Arc::new(Secured::new(tls.clone()))
 }
 
-/// Reports how long the certificate of an agent is good, as long as the agent is there.
+/// Updates the certificate expiry gauge until the agent is dropped.
 pub(super) async fn report_expiry(agent: Weak<Inner>) {
     let mut ticks = tokio::time::interval(PERIOD);
     loop {

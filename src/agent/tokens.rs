@@ -1,4 +1,4 @@
-//! The agent's own secrets: from the configuration, from the API, and on disk (`spec/acl-and-tls.md` 12).
+//! The agent's own ACL tokens, from the configuration, the API and disk (`spec/acl-and-tls.md` 12).
 
 use super::persist::write_file;
 use super::{Agent, local_settings};
@@ -11,29 +11,29 @@ use tribune_config::RuntimeConfig;
 use tribune_config::settings::AclTokens;
 use tribune_types::{Error, Result};
 
-/// Where secrets are kept that the API set.
+/// The file that persists tokens set through the API.
 const FILE: &str = "acl-tokens.json";
 
-/// What to do about a file that a crash has damaged.
+/// Appended to the error for a corrupt token file.
 const ADVICE: &str = "; delete it and set the tokens again ('acl set-agent-token')";
 
-/// The name under which versions before 1.11 kept the recovery token.
+/// The name of the recovery token in files from Consul versions before 1.11.
 const OLD_RECOVERY: &str = "agent_master";
 
-/// The secrets that the API set, where they are to be kept.
+/// Tokens that were set through the API and may be persisted.
 #[derive(Debug, Default)]
 pub struct KeptTokens {
     secrets: AclTokens,
 }
 
-/// Where the file is, if secrets are to be kept.
+/// Returns the token file's path, or `None` if token persistence is disabled.
 fn path(config: &RuntimeConfig) -> Option<PathBuf> {
     let directory = config.data_dir.as_deref().filter(|_| config.acl.enable_token_persistence && !config.dev_mode)?;
     Some(directory.join(FILE))
 }
 
 impl KeptTokens {
-    /// Reads the file; no file is no secret.
+    /// Reads the file. A missing file means no tokens.
     fn read(path: &Path) -> Result<KeptTokens> {
         let failed = |reason: String| Error::new(format!("failed reading token persistence file: {reason}"));
         let text = match std::fs::read(path) {
@@ -63,7 +63,7 @@ impl KeptTokens {
         write_file(path, Value::Object(document).to_string().as_bytes(), true)
     }
 
-    /// The secrets in force: what was kept wins over the configuration.
+    /// Returns the effective tokens. Persisted ones take precedence over the configuration.
     fn over(&self, configured: &AclTokens) -> AclTokens {
         let mut tokens = configured.clone();
         for purpose in TokenUse::ALL {
@@ -84,27 +84,27 @@ impl KeptTokens {
     }
 }
 
-/// The secrets that an agent starts or goes on with, and those of them that are kept on disk.
+/// Returns the effective tokens and the persisted ones.
 ///
 /// # Errors
-/// A file that cannot be read.
+/// Returns an error if the token file cannot be read.
 pub(super) fn load(config: &RuntimeConfig) -> Result<(AclTokens, KeptTokens)> {
     let kept = path(config).map_or_else(|| Ok(KeptTokens::default()), |path| KeptTokens::read(&path))?;
     Ok((kept.over(&config.acl.tokens), kept))
 }
 
 impl Agent {
-    /// The agent's own secrets.
+    /// Returns the agent's own ACL tokens.
     pub fn tokens(&self) -> &Arc<Tokens> {
         &self.inner.tokens
     }
 
-    /// The secret of DNS lookups.
+    /// Returns the token for DNS queries.
     pub fn dns_token(&self) -> String {
         if self.config().acl.enabled { self.inner.tokens.dns() } else { String::new() }
     }
 
-    /// Takes over secrets of a new configuration.
+    /// Applies the tokens of a reloaded configuration.
     pub(super) fn reload_tokens(&self, config: &RuntimeConfig) -> Result<()> {
         let mut kept = self.inner.kept_tokens.lock();
         let (tokens, known) = load(config)?;
@@ -113,10 +113,10 @@ impl Agent {
         Ok(())
     }
 
-    /// Sets one of the agent's own secrets, and keeps it where that is configured; the empty text takes it away.
+    /// Sets one of the agent's tokens and persists it if configured to. An empty string clears it.
     ///
     /// # Errors
-    /// What prevented it from being kept; it is in force nevertheless.
+    /// Returns an error if persisting fails. The token takes effect anyway.
     pub fn set_token<'a>(&'a self, purpose: TokenUse, secret: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let config = self.config();
@@ -161,10 +161,10 @@ mod tests {
         assert_eq!((tokens.default.as_str(), tokens.dns.as_str()), ("configured", "dns"));
         kept.secrets.default = "set".into();
         kept.secrets.agent_recovery = "recovery".into();
-        let file = path(&config).expect("kept");
+        let file = path(&config).expect("persistence is enabled");
         kept.write(&file).expect("written");
-        assert_eq!(std::fs::read_to_string(&file).expect("there"), r#"{"agent_recovery":"recovery","default":"set"}"#);
-        let mode = std::fs::metadata(&file).expect("there").permissions().mode();
+        assert_eq!(std::fs::read_to_string(&file).expect("exists"), r#"{"agent_recovery":"recovery","default":"set"}"#);
+        let mode = std::fs::metadata(&file).expect("exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let (tokens, _) = load(&config).expect("reads back");
         assert_eq!((tokens.default.as_str(), tokens.dns.as_str()), ("set", "dns"));
@@ -175,7 +175,7 @@ mod tests {
     fn the_old_name_of_the_recovery_token_is_read() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = config(directory.path());
-        std::fs::write(path(&config).expect("kept"), r#"{"agent_master":"old"}"#).expect("written");
+        std::fs::write(path(&config).expect("persistence is enabled"), r#"{"agent_master":"old"}"#).expect("written");
         assert_eq!(load(&config).expect("reads").0.agent_recovery, "old");
     }
 
@@ -183,7 +183,7 @@ mod tests {
     fn a_file_that_cannot_be_read_is_an_error_and_not_an_agent_without_tokens() {
         let directory = tempfile::tempdir().expect("a directory");
         let config = config(directory.path());
-        let file = path(&config).expect("kept");
+        let file = path(&config).expect("persistence is enabled");
         std::fs::write(&file, "{").expect("written");
         let error = load(&config).expect_err("refused").text;
         assert!(error.contains("acl-tokens.json") && error.contains("; delete it"), "{error}");

@@ -1,5 +1,5 @@
-//! Watches of the configuration (`spec/semantics.md` 21.3). They ask this agent over its own HTTP listener, with the plans
-//! and handlers of the command line, so that both see the same data in the same form.
+//! Watches defined in the configuration (`spec/semantics.md` 21.3). They query this agent's own
+//! HTTP listener with the CLI's watch plans and handlers, so both produce the same data.
 
 use super::Agent;
 use serde_json::Value;
@@ -16,7 +16,7 @@ use tribune_client::{Client, Settings};
 use tribune_config::{ListenAddr, RuntimeConfig};
 use tribune_types::{Error, Result};
 
-/// The address under which this process reaches a listener.
+/// Returns a URL at which this process can reach its own listener.
 fn reachable(listener: &ListenAddr, scheme: &str) -> String {
     match listener {
         ListenAddr::Unix(path) => format!("unix://{}", path.display()),
@@ -31,7 +31,7 @@ fn reachable(listener: &ListenAddr, scheme: &str) -> String {
     }
 }
 
-/// Where the agent is asked, and with which certificate.
+/// The agent's HTTP endpoint and the client certificate for it.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Listener {
     address: String,
@@ -46,7 +46,8 @@ impl Listener {
         }
         let listener = config.https_addrs.first();
         let listener = listener.ok_or_else(|| Error::new("watch plans require an HTTP or HTTPS endpoint"))?;
-        // the agent asks itself: it shows the port's own certificate and knows who answers
+        // The agent is calling itself, so present the listener's own certificate and skip
+        // verification.
         let block = &config.tls.https;
         let (client_cert, client_key) = (block.cert_file.clone(), block.key_file.clone());
         Ok(Listener { address: reachable(listener, "https"), client_cert, client_key })
@@ -62,7 +63,7 @@ impl Listener {
     }
 }
 
-/// A watch. One that is equal after a reload is the same, and goes on.
+/// A watch definition. A watch that is unchanged by a reload keeps running.
 #[derive(Clone, Debug, PartialEq)]
 struct Watch {
     plan: Plan,
@@ -70,7 +71,7 @@ struct Watch {
     listener: Listener,
 }
 
-/// The watches of a configuration.
+/// Parses the watches of a configuration.
 fn parse(config: &RuntimeConfig, default_token: &str) -> Result<Vec<Watch>> {
     let watches = config.watches.iter().map(|params| {
         let mut plan = Plan::parse(params).map_err(Error::new)?;
@@ -86,34 +87,35 @@ fn parse(config: &RuntimeConfig, default_token: &str) -> Result<Vec<Watch>> {
     watches.collect()
 }
 
-/// Whether the agent can start with the watches of a configuration.
+/// Validates the watches of a configuration.
 ///
 /// # Errors
-/// A watch that is not valid, or that there is no listener to ask.
+/// Returns an error if a watch is invalid or there is no HTTP or HTTPS listener.
 pub(super) fn check(config: &RuntimeConfig) -> Result<()> {
     parse(config, "").map(drop)
 }
 
-/// A watch that is to run until the other end of `stopped` is dropped.
+/// A request to run a watch until the sender of `stopped` is dropped.
 struct Order {
     watch: Watch,
-    /// Ids of events that were there before it: they are not for it.
+    /// IDs of events that predate the watch and must be ignored.
     before: HashSet<String>,
-    /// Changes when there is a server again.
+    /// Changes when a server becomes available.
     server_up: watch::Receiver<u64>,
     stopped: oneshot::Receiver<()>,
 }
 
-/// The watches that run.
+/// The running watches.
 #[derive(Default)]
 pub(super) struct Watches {
     running: Vec<(Watch, oneshot::Sender<()>)>,
-    /// To the thread that runs them; it ends with this.
+    /// The channel to the watch thread, which exits when this is dropped.
     orders: Option<mpsc::UnboundedSender<Order>>,
 }
 
 impl Watches {
-    /// Starts what is new and stops what is gone. Handlers that run end by themselves. `events` are the ids of those so far.
+    /// Starts new watches and stops removed ones, letting running handlers finish. `events` holds
+    /// the IDs of the events seen so far.
     fn change(&mut self, wanted: Vec<Watch>, events: &HashSet<String>, server_up: &watch::Receiver<u64>) -> Result<()> {
         let mut before = std::mem::take(&mut self.running);
         for watch in wanted {
@@ -125,13 +127,14 @@ impl Watches {
             let (before, server_up) = (events.clone(), server_up.clone());
             let order = Order { watch: watch.clone(), before, server_up, stopped };
             let sent = self.thread()?.send(order);
-            sent.map_err(|_| Error::new("the thread of the watches has ended"))?;
+            sent.map_err(|_| Error::new("the watch thread has exited"))?;
             self.running.push((watch, stop));
         }
         Ok(())
     }
 
-    /// The thread, which is there from the first watch on: handlers never take the time of requests.
+    /// Returns the channel to the watch thread, starting it on first use. A separate thread keeps
+    /// handlers from delaying requests.
     fn thread(&mut self) -> Result<&mpsc::UnboundedSender<Order>> {
         if self.orders.is_none() {
             let (orders, received) = mpsc::unbounded_channel();
@@ -139,15 +142,15 @@ impl Watches {
             std::thread::Builder::new().name("watches".into()).spawn(move || run_all(&runtime, received))?;
             self.orders = Some(orders);
         }
-        self.orders.as_ref().ok_or_else(|| Error::new("there is no thread for watches"))
+        self.orders.as_ref().ok_or_else(|| Error::new("the watch thread is not running"))
     }
 }
 
 impl Agent {
-    /// Runs the watches of a configuration instead of those that run; what is in both goes on.
+    /// Replaces the running watches with those of a configuration. Unchanged ones keep running.
     ///
     /// # Errors
-    /// As [`check`].
+    /// Returns the same errors as [`check`].
     pub(super) fn apply_watches(&self, config: &RuntimeConfig) -> Result<()> {
         let watches = parse(config, &self.tokens().default())?;
         let events = self.events().named("", |_| true).1.iter().map(|event| event.id.clone()).collect();
@@ -163,7 +166,8 @@ fn run_all(runtime: &tokio::runtime::Runtime, mut orders: mpsc::UnboundedReceive
     });
 }
 
-/// Runs one watch until it is stopped. After a failure it goes on as soon as there is a server.
+/// Runs one watch until it is stopped. After an error, it retries early if a server becomes
+/// available.
 async fn follow(order: Order) {
     let Order { watch, before, mut server_up, stopped } = order;
     let watch = Rc::new(watch);
@@ -176,7 +180,7 @@ async fn follow(order: Order) {
                 return ControlFlow::Continue(());
             }
         }
-        // a task of its own, that the handler comes to its end when the watch is stopped
+        // Spawn a task so that the handler finishes even if the watch is stopped.
         let _ = tokio::task::spawn_local(handle(watch.clone(), index, data)).await;
         ControlFlow::Continue(())
     };
@@ -193,7 +197,7 @@ async fn follow(order: Order) {
     }
 }
 
-/// Runs a handler to its end; what it prints goes to the log.
+/// Runs a handler to completion and logs its output.
 async fn handle(watch: Rc<Watch>, index: u64, data: Value) {
     let kind = watch.plan.kind.as_str();
     match watch.handler.run(index, &data, Output::Tail).await {

@@ -1,4 +1,4 @@
-//! Asks one server after the other until one answers.
+//! Sends the initial `auto_encrypt` or `auto_config` RPC to each server in turn until one responds.
 
 use super::pauses::{Pauses, spread};
 use crate::notify;
@@ -10,12 +10,12 @@ use tribune_rpc::{Joining, Method};
 use tribune_tls::Configurator;
 use tribune_types::{Error, Result};
 
-/// The servers that an agent asks which knows nobody yet.
+/// An RPC client for an agent that has not joined the cluster yet.
 pub(super) struct Asker {
     joining: Joining,
-    /// Where they are said to be; what is wrong with a text is told whenever its turn comes.
+    /// Configured server addresses. Parse errors are logged on every attempt.
     hosts: Vec<(String, Result<JoinAddress, String>)>,
-    /// What they are asked for, for the log.
+    /// The name of the request, for log messages.
     what: &'static str,
 }
 
@@ -27,13 +27,13 @@ impl Asker {
         Asker { joining: Joining::new(tls.clone(), source), hosts, what }
     }
 
-    /// The hosts that are joined, on the server port: those addresses carry the port of the gossip.
+    /// Creates a client for the `retry_join` hosts, replacing their gossip port with the RPC port.
     ///
     /// # Errors
-    /// None is to be joined.
+    /// Returns an error if `retry_join` is empty.
     pub fn for_encrypt(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Result<Asker> {
         if config.join.retry_join.is_empty() {
-            return Err(Error::new("auto_encrypt.tls: there is nobody to ask for a certificate; set retry_join"));
+            return Err(Error::new("auto_encrypt.tls: no server to request a certificate from; set retry_join"));
         }
         let mut asker = Asker::new(config, tls, &config.join.retry_join, "auto-encrypt");
         for address in asker.hosts.iter_mut().filter_map(|(_, address)| address.as_mut().ok()) {
@@ -42,12 +42,12 @@ impl Asker {
         Ok(asker)
     }
 
-    /// `auto_config.server_addresses`
+    /// Creates a client for `auto_config.server_addresses`.
     pub fn for_config(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Asker {
         Asker::new(config, tls, &config.auto_config.server_addresses, "auto-config")
     }
 
-    /// The first answer of a server; each is asked once.
+    /// Tries each server once and returns the first successful response.
     async fn round<M: Method>(&self, args: &M::Args) -> Option<M::Reply> {
         for (host, address) in &self.hosts {
             let found = match address {
@@ -73,7 +73,7 @@ impl Asker {
         None
     }
 
-    /// An answer, however long it takes; the request is made anew for each round.
+    /// Retries with backoff until a server responds. The request is rebuilt for each round.
     pub async fn patiently<M: Method>(&self, request: impl Fn() -> Result<M::Args>) -> M::Reply {
         let (mut pauses, mut attempt) = (Pauses::new(), 0);
         loop {
@@ -93,7 +93,7 @@ impl Asker {
     }
 }
 
-/// The port on which servers of this datacenter listen, as far as this agent is told.
+/// Returns the configured RPC port, or the default if there is none.
 fn server_port(config: &RuntimeConfig) -> u16 {
     const USUAL: u16 = 8300;
     u16::try_from(config.ports.server).ok().filter(|port| *port > 0).unwrap_or(USUAL)

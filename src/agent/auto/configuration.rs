@@ -1,11 +1,12 @@
-//! A configuration as servers hand it out: made from their own, and read as one more source by agents.
+//! The configuration that `auto_config` distributes. Servers derive it from their own, and clients
+//! load it as an additional configuration source.
 
 use serde_json::{Map, Value, json};
 use tribune_config::RuntimeConfig;
 use tribune_rpc::auto_config::{Acl, Config, Gossip, GossipEncryption, Tls};
 use tribune_tls::settings::MinVersion;
 
-/// What a server hands out to all agents.
+/// Returns the part of the configuration that is the same for all clients.
 pub(crate) fn common(config: &RuntimeConfig) -> Config {
     let (acl, tls) = (&config.acl, &config.tls.internal_rpc);
     let primary = match config.primary_datacenter.as_str() {
@@ -36,7 +37,8 @@ pub(crate) fn common(config: &RuntimeConfig) -> Config {
             verify_outgoing: tls.verify_outgoing,
             verify_server_hostname: tls.verify_server_hostname,
             cipher_suites: tls.tls_cipher_suites.join(","),
-            // versions differ in how they call the others; nothing said is TLS 1.2 everywhere
+            // Consul releases spell TLS versions differently, but all read an empty string as TLS
+            // 1.2.
             min_version: match tls.tls_min_version {
                 MinVersion::Tls12 => String::new(),
                 MinVersion::Tls13 => tls.tls_min_version.name().to_owned(),
@@ -46,11 +48,11 @@ pub(crate) fn common(config: &RuntimeConfig) -> Config {
     }
 }
 
-/// The names of versions that older servers send.
+/// Maps the TLS version names that older servers send to the current ones.
 const OLD_VERSIONS: [(&str, &str); 4] =
     [("tls10", "TLSv1_0"), ("tls11", "TLSv1_1"), ("tls12", "TLSv1_2"), ("tls13", "TLSv1_3")];
 
-/// What says nothing is left out.
+/// Recursively removes empty strings, arrays and objects.
 fn said(value: Value) -> Option<Value> {
     match value {
         Value::String(text) if text.is_empty() => None,
@@ -64,7 +66,7 @@ fn said(value: Value) -> Option<Value> {
     }
 }
 
-/// The configuration as a source in JSON; the agent's own files win over it.
+/// Renders the configuration as a JSON source. The agent's own files take precedence over it.
 pub(super) fn fragment(config: Option<&Config>) -> String {
     let Some(config) = config else { return "{}".to_owned() };
     let mut document = json!({

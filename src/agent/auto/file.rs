@@ -1,4 +1,5 @@
-//! `auto-config.json`: what servers told, so that the agent can start without them.
+//! `auto-config.json`: the stored `auto_config` response, so that the agent can start without
+//! servers.
 
 use crate::persist::write_file;
 use serde::Serialize;
@@ -12,23 +13,23 @@ use tribune_types::ca::{IndexedCaRoots, IssuedCert};
 /// Name in the data directory.
 const FILE: &str = "auto-config.json";
 
-/// One step of indentation.
+/// One level of indentation.
 const INDENT: &[u8] = b"   ";
 
-/// The file, and what is in it.
+/// The file and the response last written to it.
 pub(super) struct Kept {
     path: Option<PathBuf>,
     response: Option<AutoConfigResponse>,
 }
 
 impl Kept {
-    /// The file of an agent; none when everything stays in memory.
+    /// Returns the file in the data directory. In dev mode or without one, nothing is stored.
     pub fn of(config: &RuntimeConfig) -> Kept {
         let directory = config.data_dir.as_ref().filter(|_| !config.dev_mode);
         Kept { path: directory.map(|directory| directory.join(FILE)), response: None }
     }
 
-    /// What servers told before, if its certificate still holds.
+    /// Returns the stored response if its certificate has not expired.
     pub fn read(&self) -> Option<AutoConfigResponse> {
         let path = self.path.as_ref()?;
         let text = std::fs::read(path).ok()?;
@@ -36,20 +37,20 @@ impl Kept {
         let response: AutoConfigResponse = match serde_json::from_slice(&text) {
             Ok(response) => response,
             Err(error) => {
-                tracing::warn!(target: "agent.auto_config", path = %shown, error = %error, "unreadable configuration is asked for anew");
+                tracing::warn!(target: "agent.auto_config", path = %shown, error = %error, "stored configuration is corrupt, requesting a new one");
                 return None;
             }
         };
         let end = response.certificate.as_ref().and_then(|certificate| certificate.valid_before);
         if end.is_none_or(|end| end.seconds <= Timestamp::now().unix()) {
-            tracing::warn!(target: "agent.auto_config", path = %shown, "the certificate has ended, the configuration is asked for anew");
+            tracing::warn!(target: "agent.auto_config", path = %shown, "stored certificate has expired, requesting a new configuration");
             return None;
         }
         tracing::info!(target: "agent.auto_config", path = %shown, "restored the configuration");
         Some(response)
     }
 
-    /// Keeps what servers told.
+    /// Stores a response.
     pub fn write(&mut self, response: &AutoConfigResponse) {
         self.response = Some(response.clone());
         let Some(path) = &self.path else { return };
@@ -58,11 +59,11 @@ impl Kept {
         let written = response.serialize(&mut Serializer::with_formatter(&mut text, format));
         let written = written.map_err(std::io::Error::other).and_then(|()| write_file(path, &text, true));
         if let Err(error) = written {
-            tracing::error!(target: "agent.auto_config", path = %path.display(), error = %error, "failed to keep the configuration");
+            tracing::error!(target: "agent.auto_config", path = %path.display(), error = %error, "failed to store the configuration");
         }
     }
 
-    /// Keeps a new certificate with it.
+    /// Replaces the certificate and CA roots in the stored response.
     pub fn update(&mut self, cert: &IssuedCert, roots: &IndexedCaRoots) {
         let Some(mut response) = self.response.take() else { return };
         response.certificate = Some(cert.into());
@@ -92,11 +93,11 @@ mod tests {
         let certificate = Some((&ending(now + 60)).into());
         kept.write(&AutoConfigResponse { certificate, ..AutoConfigResponse::default() });
         let path = directory.path().join(FILE);
-        assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
+        assert_eq!(std::fs::metadata(&path).expect("file exists").permissions().mode() & 0o777, 0o600);
         let read = Kept::of(&config).read().expect("still good");
         assert_eq!(read.certificate.expect("a certificate").private_key_pem, "key");
         kept.update(&ending(now - 60), &IndexedCaRoots::default());
-        assert!(Kept::of(&config).read().is_none(), "its time is over");
+        assert!(Kept::of(&config).read().is_none(), "certificate has expired");
         std::fs::write(&path, "{").expect("written");
         assert!(Kept::of(&config).read().is_none());
     }

@@ -1,4 +1,4 @@
-//! The certificate of an agent: what it asks for, how it comes into force, and when it is time for the next one.
+//! The agent's own certificate: building the CSR, installing the result and scheduling renewal.
 
 use super::Welcome;
 use rand::RngExt;
@@ -12,13 +12,13 @@ use tribune_types::ca::IndexedCaRoots;
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Result, Timestamp};
 
-/// The part of a life after which a new certificate is asked for, in hundredths: between these.
+/// The renewal window, in percent of the certificate's lifetime.
 const RENEWAL: (i64, i64) = (60, 90);
 
-/// Shortest time between two certificates.
+/// Minimum time between two renewals.
 const SHORTEST: Duration = Duration::from_secs(1);
 
-/// Who the agent is.
+/// The identity and SANs that the agent requests a certificate for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Wanted {
@@ -29,7 +29,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// The agent of a configuration, with further names.
+    /// Builds the agent's identity with additional DNS and IP SANs.
     pub fn of(config: &RuntimeConfig, dns: &[String], ips: &[IpAddr]) -> Wanted {
         let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         Wanted {
@@ -40,7 +40,7 @@ impl Wanted {
         }
     }
 
-    /// A request for a certificate, and a new key; both PEM.
+    /// Generates a key and returns the CSR and the private key, both PEM-encoded.
     pub fn csr(&self, trust_domain: &str) -> Result<(String, String)> {
         let (key, key_pem) = Key::generate().map_err(Error::new)?;
         let (host, datacenter) = (trust_domain.to_owned(), self.datacenter.clone());
@@ -55,27 +55,28 @@ impl Wanted {
     }
 }
 
-/// The certificate in force.
+/// The certificate currently in use.
 #[derive(Clone, Debug)]
 pub(super) struct Holder {
     pub trust_domain: String,
-    /// The root that signed it, as far as that is known.
+    /// ID of the root that signed the certificate, as far as it is known.
     pub active_root: String,
     pub roots: IndexedCaRoots,
     valid_after: i64,
     valid_before: i64,
 }
 
-/// The certificates of roots.
+/// Parses the certificates of the CA roots.
 pub(super) fn root_certificates(roots: &IndexedCaRoots) -> Vec<Certificate> {
     pem::readable(roots.roots.iter().map(|root| &root.root_cert))
 }
 
 impl Holder {
-    /// Brings a certificate and those whom the agent trusts into force. Open connections go on as they are.
+    /// Installs a certificate and its trust roots. Open connections are not affected.
     ///
     /// # Errors
-    /// A certificate of another key, or files of the configuration that cannot be read.
+    /// Returns an error if the certificate does not match the key or a configured TLS file cannot
+    /// be read.
     pub fn install(tls: &Configurator, welcome: Welcome) -> Result<Holder> {
         let Welcome { cert, roots, manual_roots, verify_server_hostname } = welcome;
         let identity = pem::identity_of(cert.cert_pem.as_bytes(), cert.private_key_pem.as_bytes());
@@ -90,7 +91,7 @@ impl Holder {
         })
         .map_err(Error::new)?;
         tracing::info!(
-            target: "agent.auto_config", valid_before = %cert.valid_before, serial = cert.serial_number, "certificate in force"
+            target: "agent.auto_config", valid_before = %cert.valid_before, serial = cert.serial_number, "installed a new certificate"
         );
         Ok(Holder {
             trust_domain: roots.trust_domain.clone(),
@@ -101,7 +102,7 @@ impl Holder {
         })
     }
 
-    /// Time until a new certificate is to be asked for: random, so that not all agents come at once.
+    /// Returns the time until renewal, with jitter so that agents do not all renew together.
     pub fn pause(&self, now: Timestamp) -> Duration {
         let life = (self.valid_before - self.valid_after).max(0);
         let (from, to) = (life * RENEWAL.0 / 100, (life * RENEWAL.1 / 100).max(1));
@@ -112,7 +113,7 @@ impl Holder {
         Duration::from_secs(u64::try_from(at - now).unwrap_or(0)).max(SHORTEST)
     }
 
-    /// Its time is over: it opens nothing any more.
+    /// Returns whether the certificate has expired.
     pub fn is_over(&self, now: Timestamp) -> bool {
         self.valid_before <= now.unix()
     }

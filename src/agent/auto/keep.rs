@@ -1,4 +1,4 @@
-//! While the agent runs: it follows the roots, and renews its certificate.
+//! Background task that watches the CA roots and renews the agent's certificate.
 
 use super::holder::{Holder, root_certificates};
 use super::pauses::{Pauses, spread, up_to};
@@ -12,14 +12,14 @@ use tribune_types::ca::{CaSignRequest, IndexedCaRoots};
 use tribune_types::requests::DcRequest;
 use tribune_types::{GoDuration, Index, QueryOptions, Result, Timestamp};
 
-/// How long a question for the roots stays open.
+/// Wait time of the blocking query for the CA roots.
 const WAIT: GoDuration = GoDuration::secs(600);
 
-/// A new root makes all agents come within this time.
+/// After a root rotation, renewals are spread over this period.
 const SPREAD: Duration = Duration::from_secs(30);
 
 impl Enrolled {
-    /// Runs as long as the agent.
+    /// Keeps the certificate and roots current for as long as the agent runs.
     pub(crate) async fn keep(mut self, agent: Agent) {
         let (sender, mut roots) = watch::channel(self.holder.roots.clone());
         crate::spawn(follow_roots(agent.clone(), sender));
@@ -38,7 +38,7 @@ impl Enrolled {
         }
     }
 
-    /// Trusts these roots; another one that signs makes a new certificate due.
+    /// Installs new CA roots, and renews the certificate if the active root has changed.
     async fn trust(&mut self, agent: &Agent, roots: IndexedCaRoots) {
         let found = root_certificates(&roots);
         if found.is_empty() {
@@ -56,11 +56,11 @@ impl Enrolled {
         }
     }
 
-    /// Gets a new certificate, however long it takes.
+    /// Renews the certificate, retrying with backoff until it succeeds.
     async fn renew(&mut self, agent: &Agent) {
         let mut pauses = Pauses::new();
         loop {
-            // boxed: the futures of calls are deep
+            // Boxed because RPC futures are deeply nested.
             let renewed = match self.holder.is_over(Timestamp::now()) {
                 false => Box::pin(self.sign(agent)).await,
                 true => Box::pin(self.start_again(agent)).await,
@@ -82,7 +82,7 @@ impl Enrolled {
         }
     }
 
-    /// A new certificate on the usual way.
+    /// Requests a new certificate over the regular RPC connection.
     async fn sign(&self, agent: &Agent) -> Result<Welcome> {
         let (csr, key) = self.wanted.csr(&self.holder.trust_domain)?;
         let request = CaSignRequest { datacenter: String::new(), csr, token: agent.tokens().agent() };
@@ -92,12 +92,13 @@ impl Enrolled {
         Ok(Welcome { cert, roots, manual_roots: self.manual_roots(), verify_server_hostname: None })
     }
 
-    /// The authorities of the servers, as they were told first.
+    /// Returns the servers' manually configured CA certificates from the initial response.
     fn manual_roots(&self) -> Vec<String> {
         self.tls.told_roots().iter().map(|root| tribune_tls::x509::pem_text("CERTIFICATE", root)).collect()
     }
 
-    /// The first way once more: with a certificate that has ended nobody answers on the usual one.
+    /// Repeats the initial request, because servers reject regular RPCs with an expired
+    /// certificate.
     async fn start_again(&self, agent: &Agent) -> Result<Welcome> {
         match &self.way {
             Way::Encrypt(asker, _) => ask_certificate(asker, &self.wanted, agent.tokens()).await,
@@ -114,7 +115,7 @@ impl Enrolled {
     }
 }
 
-/// Tells of the roots whenever they change.
+/// Watches the CA roots with a blocking query and publishes changes.
 async fn follow_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
     let (mut seen, mut pauses): (Index, Pauses) = (0, Pauses::new());
     while !sender.is_closed() {
@@ -125,7 +126,7 @@ async fn follow_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
         match agent.call::<ConnectCaRoots>(DcRequest { query, ..DcRequest::default() }).await {
             Ok(reply) => {
                 pauses = Pauses::new();
-                // an index that went back belongs to another state
+                // Reset the index if it goes backwards, since the state was replaced.
                 seen = if reply.meta.index < seen { 0 } else { reply.meta.index.max(1) };
                 sender.send_if_modified(|known| {
                     let same = known.active_root_id == reply.active_root_id && known.roots == reply.roots;
@@ -137,7 +138,7 @@ async fn follow_roots(agent: Agent, sender: watch::Sender<IndexedCaRoots>) {
                 });
             }
             Err(error) => {
-                tracing::debug!(target: "agent.auto_config", error = %error, "the CA roots cannot be read");
+                tracing::debug!(target: "agent.auto_config", error = %error, "failed to fetch the CA roots");
                 sleep(pauses.step()).await;
             }
         }

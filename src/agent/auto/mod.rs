@@ -1,8 +1,8 @@
-//! What servers give to a client agent: a certificate (`auto_encrypt`), or all of its configuration with one (`auto_config`;
-//! `spec/acl-and-tls.md` 16, 17).
+//! Client enrollment: obtaining a certificate (`auto_encrypt`), or a certificate and the whole
+//! configuration (`auto_config`), from the servers (`spec/acl-and-tls.md` 16, 17).
 //!
-//! Unless it has a valid certificate on disk, the agent starts nothing until a server responds. While it runs it follows the roots of the authority and
-//! gets a new certificate before the old one ends.
+//! Unless it has a valid certificate on disk, the agent starts nothing until a server responds.
+//! Afterwards it watches the CA roots and renews the certificate before it expires.
 
 mod ask;
 mod configuration;
@@ -39,11 +39,11 @@ pub(super) struct Enrolled {
     wanted: Wanted,
     way: Way,
     tls: Arc<Configurator>,
-    /// The certificate in force.
+    /// The certificate currently in use.
     holder: Holder,
 }
 
-/// How the first certificate was come by, and one is again when the agent was away for too long.
+/// How the agent obtained its first certificate. Used again if the certificate expires.
 enum Way {
     /// `auto_encrypt`
     Encrypt(Asker, StoredCertificate),
@@ -51,35 +51,36 @@ enum Way {
     Config(Asker, Box<Kept>),
 }
 
-/// What came with a certificate.
+/// An issued certificate with its trust roots and TLS settings.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Welcome {
     cert: IssuedCert,
     roots: IndexedCaRoots,
-    /// Authorities of the servers, PEM.
+    /// The servers' manually configured CA certificates, PEM-encoded.
     manual_roots: Vec<String>,
-    /// `None` where the configuration says it.
+    /// `None` leaves the configured value unchanged.
     verify_server_hostname: Option<bool>,
 }
 
-/// Whether an agent with `auto_config` knows whom to believe.
+/// Checks that an agent with `auto_config` can verify the servers.
 ///
 /// # Errors
-/// It has no authority.
+/// Returns an error if no CA is configured.
 pub(super) fn check(config: &RuntimeConfig, tls: &Configurator) -> Result<()> {
     if config.auto_config.enabled && tls.asks_blindly() {
         return Err(Error::new(
-            "auto_config: the servers cannot be believed without an authority; set tls.internal_rpc.ca_file or ca_path",
+            "auto_config: servers cannot be verified without a CA; set tls.internal_rpc.ca_file or ca_path",
         ));
     }
     Ok(())
 }
 
-/// The configuration of a client agent with `auto_config`, complete, and its certificate; nothing for any other agent.
+/// Runs `auto_config`: completes the configuration and installs the certificate. Waits indefinitely
+/// for a server. Returns `None` if `auto_config` is disabled.
 ///
 /// # Errors
-/// Answers that cannot be used; there is no end to waiting for one.
+/// Returns an error if the response is unusable.
 pub(super) async fn configure(
     load: &mut Load,
     config: &mut RuntimeConfig,
@@ -88,7 +89,7 @@ pub(super) async fn configure(
     if !config.auto_config.enabled {
         return Ok(None);
     }
-    // who waits for servers wants to see why
+    // Flush buffered logs so that the operator can see why startup is waiting.
     logging::release();
     check(config, tls)?;
     let asker = Asker::for_config(config, tls);
@@ -111,10 +112,11 @@ pub(super) async fn configure(
     Ok(Some(Enrolled { wanted, way: Way::Config(asker, Box::new(kept)), tls: tls.clone(), holder }))
 }
 
-/// The first certificate of a client agent with `auto_encrypt`; nothing for any other agent.
+/// Runs `auto_encrypt`: obtains and installs the first certificate. Without a stored certificate,
+/// waits indefinitely for a server. Returns `None` if `auto_encrypt` is disabled.
 ///
 /// # Errors
-/// Answers that cannot be used; there is no end to waiting for one.
+/// Returns an error if the response is unusable.
 pub(super) async fn encrypt(
     config: &RuntimeConfig,
     tokens: &Arc<Tokens>,
@@ -126,7 +128,7 @@ pub(super) async fn encrypt(
     if tls.asks_blindly() {
         tracing::warn!(
             target: "agent.auto_config",
-            "no CA is configured: whoever answers the first request for a certificate is believed. Set tls.internal_rpc.ca_file"
+            "no CA is configured: any server that responds to the first certificate request is trusted. Set tls.internal_rpc.ca_file"
         );
     }
     let asker = Asker::for_encrypt(config, tls)?;
@@ -146,7 +148,7 @@ pub(super) async fn encrypt(
     Ok(Some(Enrolled { wanted, way: Way::Encrypt(asker, stored), tls: tls.clone(), holder }))
 }
 
-/// Asks for a certificate until there is one.
+/// Requests a certificate, retrying until a server responds.
 async fn ask_certificate(asker: &Asker, wanted: &Wanted, tokens: &Tokens) -> Result<Welcome> {
     let (csr, key) = wanted.csr(tribune_types::spiffe::UNKNOWN_DOMAIN)?;
     let request = || {
@@ -164,7 +166,7 @@ async fn ask_certificate(asker: &Asker, wanted: &Wanted, tokens: &Tokens) -> Res
     })
 }
 
-/// Asks for a configuration until there is one.
+/// Requests the configuration, retrying until a server responds.
 async fn ask_config(asker: &Asker, wanted: &Wanted, config: &RuntimeConfig) -> Result<AutoConfigResponse> {
     let (csr, key) = wanted.csr(tribune_types::spiffe::UNKNOWN_DOMAIN)?;
     let request = || {
@@ -180,7 +182,7 @@ async fn ask_config(asker: &Asker, wanted: &Wanted, config: &RuntimeConfig) -> R
     Ok(response)
 }
 
-/// What the agent proves itself with; a file is read anew each time.
+/// Returns the JWT that authenticates the agent. The token file is read on every call.
 fn intro_token(config: &RuntimeConfig) -> Result<String> {
     let settings = &config.auto_config;
     if !settings.intro_token.is_empty() {
@@ -195,9 +197,9 @@ fn intro_token(config: &RuntimeConfig) -> Result<String> {
     }
 }
 
-/// The certificate in a response.
+/// Extracts the certificate bundle from an `auto_config` response.
 fn welcome_of(response: &AutoConfigResponse) -> Result<Welcome> {
-    let missing = |what: &str| Error::new(format!("the configuration of the servers comes without {what}"));
+    let missing = |what: &str| Error::new(format!("the auto_config response is missing {what}"));
     Ok(Welcome {
         cert: response.certificate.as_ref().ok_or_else(|| missing("a certificate"))?.into(),
         roots: response.ca_roots.as_ref().ok_or_else(|| missing("roots"))?.into(),

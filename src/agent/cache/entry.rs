@@ -1,4 +1,4 @@
-//! One cached request: its last value, the errors since, and the task that fetches.
+//! A cache entry: the last value of one request, any errors since, and its fetch task.
 
 use super::limit::{Rate, Turns};
 use bytes::Bytes;
@@ -19,51 +19,53 @@ use tribune_server::{Answer, Body, Encoded, Encoding, Shared};
 use tribune_telemetry::metrics::Counter;
 use tribune_types::{Error, Index, Result};
 
-/// Failures in a row that are followed by another attempt at once.
+/// Number of consecutive failures that are retried without backoff.
 const EAGER_FAILURES: u32 = 3;
 
-/// Longest pause after a failure, without its random part.
+/// Maximum backoff after a failure, before jitter.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// A wait for news that ends without any sooner than this was no wait.
+/// A blocking query that returns unchanged faster than this did not block, so the next one is
+/// delayed.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);
 
-/// What an entry weighs for its rows when nobody has encoded them.
+/// Assumed size in bytes of a value that has not been encoded yet.
 const UNKNOWN_WEIGHT: usize = 16 << 10;
 
-/// Rows take about that many times the memory of their encoding.
+/// Approximate ratio of a value's size in memory to its encoded size.
 const ROWS_PER_BODY: usize = 3;
 
 static FETCHED: Counter = Counter::new("cache.fetch_success");
 static FAILED: Counter = Counter::new("cache.fetch_error");
 
-/// What the caller accepts.
+/// The caller's freshness requirements for a cache read.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wanted {
-    /// Only a value with a higher index; 0 takes any. Of values that are refreshed in the background.
+    /// Block until the value's index exceeds this; 0 accepts any value. Applies only to entries
+    /// with background refresh.
     pub index: Index,
     /// How long to wait for that index.
     pub wait: Duration,
-    /// Oldest value, of those that are not refreshed in the background.
+    /// Maximum age of the value. Applies only to entries without background refresh.
     pub max_age: Option<Duration>,
-    /// Fetch first, where values are not refreshed in the background.
+    /// Always fetch first. Applies only to entries without background refresh.
     pub must_revalidate: bool,
-    /// An older value will do when fetching fails.
+    /// Maximum age of a stale value that may be returned if the fetch fails.
     pub stale_if_error: Duration,
 }
 
-/// How a value was come by.
+/// Whether a read was a cache hit.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Hit {
-    /// It was there already, and this is its age.
+    /// The value's age on a hit, or `None` on a miss.
     pub age: Option<Duration>,
 }
 
-/// What tells one request from another.
+/// A type-erased cache key.
 pub trait Key: Any + Send + Sync {
-    /// A hash that equal keys share.
+    /// Returns the key's hash.
     fn digest(&self, hasher: &RandomState) -> u64;
-    /// They are equal.
+    /// Returns whether the keys have the same type and are equal.
     fn is_same(&self, other: &dyn Key) -> bool;
 }
 
@@ -77,9 +79,9 @@ impl<T: Hash + Eq + Any + Send + Sync> Key for T {
     }
 }
 
-/// A value with its encodings so far.
+/// A cached response and its memoized encodings.
 pub struct Value {
-    /// A typed one.
+    /// The response, with a typed body.
     answer: Answer<Body>,
     fetched: Instant,
     bodies: Mutex<Vec<(&'static str, Bytes)>>,
@@ -97,27 +99,27 @@ impl Value {
     }
 }
 
-/// A value whose type is known to who asked for it.
+/// A typed handle to a cached value.
 pub struct Kept<R> {
     value: Arc<Value>,
     reply: PhantomData<fn() -> R>,
 }
 
 impl<R: Send + Sync + 'static> Kept<R> {
-    /// The value that was kept of such a reply.
+    /// Wraps a value whose reply type is `R`.
     pub fn of(value: Arc<Value>) -> Kept<R> {
         Kept { value, reply: PhantomData }
     }
 
-    /// The answer that was fetched.
+    /// Returns the cached response.
     pub fn shared(&self) -> Shared<R> {
         self.value.answer.clone().map(Body::into_reply)
     }
 
-    /// The answer in an encoding; each is made once.
+    /// Returns the response in the given encoding. Each encoding is computed only once.
     ///
     /// # Errors
-    /// Those of the encoder.
+    /// Returns an error if encoding fails.
     pub fn encoded(&self, encoding: &Encoding<R>) -> Result<Encoded> {
         let Shared { meta, body: reply, not_found } = self.shared();
         let mut bodies = self.value.bodies.lock();
@@ -134,34 +136,34 @@ impl<R: Send + Sync + 'static> Kept<R> {
     }
 }
 
-/// What is known of a request.
+/// The fetch state of an entry.
 struct State {
     value: Option<Arc<Value>>,
-    /// What went wrong since the value came.
+    /// The latest error since the last successful fetch.
     error: Option<Error>,
     failures: u32,
-    /// When fetching began to fail.
+    /// When the current run of failures began.
     lost: Option<Instant>,
-    /// Fetches that have ended.
+    /// Number of completed fetches.
     done: u64,
     fetching: bool,
 }
 
-/// Fetches the answer to a request, or the next one after an index.
+/// Fetches a response. With a nonzero index, it is a blocking query.
 pub type Fetch = Box<dyn Fn(Index) -> BoxFuture<'static, Result<Answer<Body>>> + Send + Sync>;
 
 /// A cached request.
 pub struct Entry {
-    /// The request without what does not belong to the read.
+    /// The request, without the query options that do not affect its result.
     pub key: Box<dyn Key>,
-    /// The permissions with which it is fetched.
+    /// The permissions that the value is fetched with.
     pub who: Option<Authorizer>,
-    /// The task keeps a blocking query open, and hits are always current.
+    /// Background refresh: the task keeps a blocking query open, so hits are always current.
     refreshed: bool,
     state: watch::Sender<State>,
     asked: Arc<Notify>,
     used: AtomicU64,
-    /// Nobody has got it yet: who comes first is the one that it was fetched for.
+    /// True until the first read, which counts as a miss because it triggered the fetch.
     unasked: AtomicBool,
     readers: AtomicUsize,
     task: Mutex<Option<AbortHandle>>,
@@ -173,7 +175,7 @@ impl Drop for Entry {
     }
 }
 
-/// Counts a reader while it lives.
+/// Guard that counts an active reader.
 struct Reading<'a>(&'a AtomicUsize);
 
 impl<'a> Reading<'a> {
@@ -190,7 +192,7 @@ impl Drop for Reading<'_> {
 }
 
 impl Entry {
-    /// An entry without a value, and the task that fetches for it.
+    /// Creates an empty entry and spawns its fetch task.
     pub fn start(
         key: Box<dyn Key>,
         who: Option<Authorizer>,
@@ -215,22 +217,22 @@ impl Entry {
         entry
     }
 
-    /// When it was last used, seconds since the start of the cache.
+    /// Returns the time of last use, in seconds since the cache was created.
     pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Somebody is reading it now.
+    /// Returns whether a read is in progress.
     pub fn is_read(&self) -> bool {
         self.readers.load(Ordering::Relaxed) > 0
     }
 
-    /// Its memory, roughly, in bytes.
+    /// Returns the approximate size in bytes.
     pub fn weight(&self) -> usize {
         self.state.borrow().value.as_ref().map_or(0, |value| value.weight())
     }
 
-    /// Ends the pause after a failure of one that is kept current.
+    /// Cuts the backoff short if background refresh is failing.
     pub fn retry(&self) {
         if self.refreshed && self.state.borrow().lost.is_some() {
             self.asked.notify_one();
@@ -244,20 +246,20 @@ impl Entry {
         }
     }
 
-    /// Notes a use at this second.
+    /// Records a use at time `now`.
     pub fn touch(&self, now: u64) {
         self.used.store(now, Ordering::Relaxed);
     }
 
-    /// The value, now or when it has come.
+    /// Returns the value, waiting for a fetch if necessary.
     ///
     /// # Errors
-    /// That of the fetch, if there is no value that the caller accepts.
+    /// Returns the fetch error if no cached value satisfies `options`.
     pub async fn get(&self, wanted: &Wanted) -> Result<(Arc<Value>, Hit)> {
         let _reading = Reading::begin(&self.readers);
         let mut states = self.state.subscribe();
         let asked_at = if self.unasked.swap(false, Ordering::Relaxed) {
-            // the fetch may have ended already
+            // The first fetch may already have completed.
             states.mark_changed();
             0
         } else {
@@ -280,20 +282,20 @@ impl Entry {
             let state = states.borrow_and_update();
             if changed.is_err() {
                 let held = state.value.clone().map(|value| (value, Hit::default()));
-                return held.ok_or_else(|| state.error.clone().unwrap_or_else(|| Error::new("no value in time")));
+                return held.ok_or_else(|| state.error.clone().unwrap_or_else(|| Error::new("timed out waiting for a value")));
             }
             if state.done == asked_at {
                 continue;
             }
             match (&state.error, self.acceptable(&state, wanted)) {
                 (None, Some(value)) => return Ok((value.clone(), Hit::default())),
-                // it was fetched for this caller, however long ago that is by now
+                // The value was fetched for this caller, so its age does not matter.
                 (None, None) if !self.refreshed => {
                     if let Some(value) = &state.value {
                         return Ok((value.clone(), Hit::default()));
                     }
                 }
-                // of a value that is kept current any is better than none
+                // With background refresh, prefer a stale value to an error.
                 (Some(_), Some(value)) if self.refreshed => return Ok((value.clone(), Hit::default())),
                 (Some(error), _) if !blocks || state.value.is_none() || state.failures > 1 => {
                     return self.rescue(&state, wanted).ok_or_else(|| error.clone());
@@ -303,7 +305,7 @@ impl Entry {
         }
     }
 
-    /// The value, if the caller takes it as it is.
+    /// Returns the cached value if it satisfies `options`.
     fn acceptable<'s>(&self, state: &'s State, wanted: &Wanted) -> Option<&'s Arc<Value>> {
         let value = state.value.as_ref()?;
         let accepted = if self.refreshed {
@@ -314,14 +316,14 @@ impl Entry {
         accepted.then_some(value)
     }
 
-    /// An older value for who takes one in the place of an error.
+    /// Returns the stale value if `stale_if_error` allows it.
     fn rescue(&self, state: &State, wanted: &Wanted) -> Option<(Arc<Value>, Hit)> {
         let value = state.value.as_ref()?;
         let age = value.fetched.elapsed();
         (age < wanted.stale_if_error).then(|| (value.clone(), Hit { age: Some(age) }))
     }
 
-    /// A value that is kept current ages only while fetching fails.
+    /// Returns the value's age. With background refresh, it ages only while fetches fail.
     fn age(&self, state: &State, value: &Value) -> Duration {
         if !self.refreshed {
             return value.fetched.elapsed();
@@ -329,7 +331,7 @@ impl Entry {
         state.lost.map_or(Duration::ZERO, |lost| lost.elapsed())
     }
 
-    /// Books the end of a fetch.
+    /// Records the result of a fetch.
     fn finish(&self, result: Result<Answer<Body>>) {
         self.state.send_modify(|state| {
             state.done += 1;
@@ -353,7 +355,7 @@ impl Entry {
         });
     }
 
-    /// Books that a wait brought nothing new: the value is current.
+    /// Records that a blocking query returned no change, so the value is still current.
     fn confirm(&self) {
         self.state.send_if_modified(|state| {
             let failed = state.error.take().is_some();
@@ -362,7 +364,7 @@ impl Entry {
         });
     }
 
-    /// An answer that is the value already.
+    /// Returns whether the response matches the cached value.
     fn holds(&self, answer: &Answer<Body>) -> bool {
         let state = self.state.borrow();
         let value = state.value.as_ref().filter(|_| self.refreshed);
@@ -380,17 +382,17 @@ impl Entry {
     }
 }
 
-/// How the task goes on after a fetch.
+/// When to start the next fetch.
 enum Next {
-    /// At once.
+    /// Immediately.
     Now,
-    /// After a pause, or when somebody asks.
+    /// After a delay, or earlier on demand.
     Pause(Duration),
-    /// When somebody asks.
+    /// Only on demand.
     Asked,
 }
 
-/// Fetches for an entry until it is dropped.
+/// Runs the fetch loop of an entry until the entry is dropped.
 async fn keep_fetching(entry: Weak<Entry>, fetch: Fetch, mut turns: Turns) {
     let Some(asked) = entry.upgrade().map(|entry| entry.asked.clone()) else { return };
     let mut seen = 0;
@@ -407,12 +409,12 @@ async fn keep_fetching(entry: Weak<Entry>, fetch: Fetch, mut turns: Turns) {
             Ok(_) if !entry.refreshed => Next::Asked,
             Ok(answer) => {
                 let same = seen > 0 && answer.meta.index == seen;
-                // an index that went down is that of another state: begin anew
+                // Reset the index if it goes backwards, since the state was replaced.
                 seen = if answer.meta.index < seen { 0 } else { answer.meta.index.max(1) };
                 if same && begun.elapsed() < SHORTEST_WAIT { Next::Pause(SHORTEST_WAIT) } else { Next::Now }
             }
             Err(error) => {
-                // what is read next without a wait tells that the servers are back
+                // Make the next query non-blocking, so that recovery is noticed immediately.
                 seen = 0;
                 let gives_up = !entry.refreshed || error.is_denial();
                 if gives_up { Next::Asked } else { Next::Pause(pause(entry.state.borrow().failures + 1)) }
@@ -434,7 +436,7 @@ async fn keep_fetching(entry: Weak<Entry>, fetch: Fetch, mut turns: Turns) {
     }
 }
 
-/// The pause after that many failures in a row.
+/// Returns the jittered exponential backoff for a number of consecutive failures.
 fn pause(failures: u32) -> Duration {
     let Some(doublings) = failures.checked_sub(EAGER_FAILURES + 1) else { return Duration::ZERO };
     let base = Duration::from_secs(1 << (doublings + 1).min(6)).min(LONGEST_PAUSE);

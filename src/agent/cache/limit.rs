@@ -1,4 +1,4 @@
-//! How often an entry may fetch (`cache.entry_fetch_rate`, `cache.entry_fetch_max_burst`).
+//! Per-entry fetch rate limiting (`cache.entry_fetch_rate`, `cache.entry_fetch_max_burst`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -6,17 +6,17 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tribune_rpc::Bucket;
 
-/// How long a waiting entry goes without a look at the limits.
+/// Maximum time a throttled entry sleeps before it checks the limits again.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// The limits in force; all entries see a change at once.
+/// The current limits, shared by all entries.
 pub struct Rate {
     per_second: AtomicU64,
     burst: AtomicUsize,
 }
 
 impl Rate {
-    /// That many fetches per second, or infinitely many, and that many at once.
+    /// Creates limits from a rate per second, which may be infinite, and a burst size.
     pub fn new(per_second: f64, burst: usize) -> Rate {
         Rate { per_second: AtomicU64::new(per_second.to_bits()), burst: AtomicUsize::new(burst) }
     }
@@ -32,14 +32,14 @@ impl Rate {
     }
 }
 
-/// What an entry may still fetch now.
+/// The token bucket of one entry.
 pub struct Turns {
     rate: Arc<Rate>,
     bucket: Bucket,
 }
 
 impl Turns {
-    /// As many as may be fetched at once.
+    /// Creates a full bucket.
     pub fn new(rate: Arc<Rate>) -> Turns {
         let (_, burst) = rate.get();
         Turns { rate, bucket: Bucket::full(burst, Instant::now()) }
@@ -52,7 +52,7 @@ impl Turns {
             if !per_second.is_finite() || self.bucket.pass(per_second, burst.max(1.0), Instant::now()) {
                 return;
             }
-            // a changed limit is seen soon
+            // The sleep is capped so that a changed limit takes effect soon.
             sleep(self.bucket.next(per_second, LONGEST_WAIT)).await;
         }
     }

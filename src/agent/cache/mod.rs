@@ -1,9 +1,10 @@
-//! The agent cache (`spec/semantics.md` 24): answers to discovery reads are kept where they are asked for.
+//! The agent cache (`spec/semantics.md` 24), which serves service discovery reads locally.
 //!
-//! What can block is refreshed in the background by a blocking query that stays open, so that a hit is current as long as
-//! servers are heard of, and still there when they are not. Anything else is fetched again when it is too old for the
-//! caller. Equal requests share the value and its encodings. Entries nobody has used for three days are dropped, the
-//! longest unused ones sooner when there are too many.
+//! Requests that support blocking are refreshed in the background by a blocking query, so hits are
+//! current while servers are reachable and remain available when they are not. Other requests are
+//! fetched again when the value is too old for the caller. Identical requests share the value and
+//! its encodings. Entries are evicted after three days without use, or in LRU order when the cache
+//! is full.
 
 mod entry;
 mod limit;
@@ -29,19 +30,19 @@ use tribune_telemetry::metrics;
 use tribune_types::requests::ReadRequest;
 use tribune_types::{Error, GoDuration, Index, QueryMeta, QueryOptions, Result};
 
-/// How long a blocking query stays open.
+/// Wait time of the blocking queries that refresh entries.
 const REFRESH_WAIT: GoDuration = GoDuration::secs(600);
 
-/// How long an unused entry is kept.
+/// How long an unused entry stays in the cache.
 const IDLE: Duration = Duration::from_secs(72 * 3600);
 
-/// Time between looks for unused entries.
+/// Interval between eviction sweeps.
 const SWEEP: Duration = Duration::from_secs(60);
 
-/// Most entries.
+/// Maximum number of entries.
 const MOST_ENTRIES: usize = 8192;
 
-/// Most memory of the values, bytes, as far as that can be told.
+/// Maximum estimated size of all values.
 const MOST_BYTES: usize = 256 << 20;
 
 static EXPIRED: metrics::Counter = metrics::Counter::new("cache.evict_expired");
@@ -55,34 +56,34 @@ pub struct Cache {
     started: Instant,
 }
 
-/// A cached answer and how it was come by.
+/// A cached response and whether it was a hit.
 pub type Cached<R> = (Kept<R>, Hit);
 
 impl Cache {
-    /// An empty cache whose entries fetch at most that often per second, and that often at once.
+    /// Creates an empty cache with the given per-entry fetch rate and burst.
     pub fn new(per_second: f64, burst: usize) -> Cache {
         let rate = Arc::new(Rate::new(per_second, burst));
         Cache { hasher: RandomState::new(), entries: Mutex::default(), rate, started: Instant::now() }
     }
 
-    /// Changes how often entries may fetch.
+    /// Changes the per-entry fetch rate limit.
     pub fn configure(&self, per_second: f64, burst: usize) {
         self.rate.set(per_second, burst);
     }
 
-    /// Forgets everything and stops fetching.
+    /// Removes all entries and stops their fetch tasks.
     pub fn close(&self) {
         for (_, entry) in self.entries.lock().drain() {
             entry.close();
         }
     }
 
-    /// Number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.lock().len()
     }
 
-    /// There are no entries.
+    /// Returns whether the cache has no entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -95,8 +96,8 @@ impl Cache {
         self.hasher.hash_one((key.digest(&self.hasher), refreshed))
     }
 
-    /// The entry of a request, which is refreshed in the background or not. What was fetched with other permissions than
-    /// those that `who` has now is forgotten.
+    /// Returns the entry for a request, creating it if necessary. An entry that was fetched with
+    /// different permissions is replaced.
     fn entry<K: Key>(
         &self,
         key: K,
@@ -119,7 +120,7 @@ impl Cache {
         let fetch = fetch(&key);
         let entry = Entry::start(Box::new(key), who.cloned(), refreshed, fetch, self.rate.clone());
         entry.touch(now);
-        // a different request with the same hash keeps its place
+        // On a hash collision the existing entry stays, and the new one is not cached.
         if !taken {
             if entries.len() >= MOST_ENTRIES {
                 make_room(&mut entries, MOST_ENTRIES / 16, 0);
@@ -130,18 +131,18 @@ impl Cache {
         entry
     }
 
-    /// Forgets the answer to a request.
+    /// Removes the entry for a request.
     fn forget(&self, key: &dyn Key, refreshed: bool) {
         let hash = self.hash(key, refreshed);
         self.entries.lock().remove(&hash);
     }
 
-    /// Has all entries that fail fetch again now: there are servers.
+    /// Makes all failing entries retry now. Called when a server becomes available.
     pub(super) fn retry(&self) {
         self.entries.lock().values().for_each(|entry| entry.retry());
     }
 
-    /// Forgets what has not been used for long, and what is too much.
+    /// Evicts idle entries and enforces the size limit.
     fn sweep(&self, idle: Duration) {
         let now = self.now();
         let mut entries = self.entries.lock();
@@ -156,7 +157,8 @@ impl Cache {
     }
 }
 
-/// Takes out the longest unused entries that nobody reads: `count` of them and those that weigh `bytes` too much.
+/// Evicts least recently used entries without readers, until at least `count` entries and `bytes`
+/// bytes are freed.
 fn make_room(entries: &mut HashMap<u64, Arc<Entry>>, count: usize, bytes: usize) -> Vec<Arc<Entry>> {
     let unread = entries.iter().filter(|(_, entry)| !entry.is_read());
     let mut oldest: Vec<(u64, u64)> = unread.map(|(hash, entry)| (entry.used(), *hash)).collect();
@@ -174,7 +176,7 @@ fn make_room(entries: &mut HashMap<u64, Arc<Entry>>, count: usize, bytes: usize)
     dropped
 }
 
-/// What the caller of a read accepts.
+/// Converts query options to cache options, clamping the wait time and adding jitter.
 fn wanted(options: &QueryOptions, default_wait: Duration, longest_wait: Duration) -> Wanted {
     let asked = options.max_query_time.to_std();
     let wait = if asked.is_zero() { default_wait } else { asked.min(longest_wait) };
@@ -188,23 +190,23 @@ fn wanted(options: &QueryOptions, default_wait: Duration, longest_wait: Duration
     }
 }
 
-/// Leaves of the options what belongs to the read; any server may answer it.
+/// Strips the options down to those that affect the result, and allows stale reads.
 fn bare(options: &mut QueryOptions) {
     let QueryOptions { token, filter, .. } = std::mem::take(options);
     *options = QueryOptions { token, filter, allow_stale: true, ..QueryOptions::default() };
 }
 
 impl Agent {
-    /// The agent cache.
+    /// Returns the agent cache.
     pub fn cache(&self) -> &Cache {
         &self.inner.cache
     }
 
-    /// Reads through the cache, where a blocking query keeps the answer current. Index, wait and what the options say of the
-    /// cache are honoured; consistency is not.
+    /// Reads through the cache with background refresh. Honors the index, wait time and cache
+    /// options of the request, but not its consistency mode.
     ///
     /// # Errors
-    /// As [`Agent::call`], when there is no value for the caller.
+    /// Returns the error of [`Agent::call`] if no acceptable value is cached.
     pub async fn cached<M: ReadEndpoint>(&self, args: M::Args) -> Result<Cached<M::Reply>> {
         let (value, hit) = self.cached_answer(any_read::typed::<M>(args)).await?;
         Ok((Kept::of(value), hit))
@@ -225,7 +227,8 @@ impl Agent {
                     options.max_query_time = if seen > 0 { REFRESH_WAIT } else { GoDuration::ZERO };
                     Box::pin(async move {
                         let agent = upgrade(&agent)?;
-                        // a read that waits for servers would pass for one that knows of no change
+                        // A read that is waiting for servers must not look like one that has seen
+                        // no change.
                         tokio::select! {
                             answer = agent.ask(read) => answer,
                             error = agent.without_servers() => Err(error),
@@ -236,7 +239,7 @@ impl Agent {
             if wanted.index == 0 {
                 return entry.get(&wanted).await;
             }
-            // a wait does not outlive the permissions that it began with
+            // Stop blocking if the token's permissions change.
             let changed = |now: &Authorizer| Some(now) != who.as_ref();
             tokio::select! {
                 answer = entry.get(&wanted) => if self.resolve(&token).await.ok() == who {
@@ -248,10 +251,10 @@ impl Agent {
         }
     }
 
-    /// Calls a method that cannot block through the cache.
+    /// Calls a method that does not support blocking, through the cache.
     ///
     /// # Errors
-    /// As [`Agent::call`], when there is no value for the caller.
+    /// Returns the error of [`Agent::call`] if no acceptable value is cached.
     pub async fn cached_call<M>(&self, mut args: M::Args) -> Result<Cached<M::Reply>>
     where
         M: Endpoint,
@@ -275,10 +278,11 @@ impl Agent {
         Ok((Kept::of(value), hit))
     }
 
-    /// What `fetch` brings and keeps current, shared by all who ask with an equal key. It is for the caller to see who may ask.
+    /// Caches the result of a custom `fetch` with background refresh, shared by all callers with
+    /// the same key. The caller must enforce ACLs.
     ///
     /// # Errors
-    /// That of the fetch, when there is no value for the caller.
+    /// Returns the fetch error if no acceptable value is cached.
     pub(super) async fn kept<K: Key, R: Send + Sync + 'static>(
         &self,
         key: K,
@@ -290,8 +294,8 @@ impl Agent {
         Ok((Kept::of(value), hit))
     }
 
-    /// The permissions for which an answer is kept. It is not for whoever has a secret that is no longer that of a token:
-    /// servers are to refuse it themselves.
+    /// Resolves the permissions that an entry is cached under. If the token does not resolve, the
+    /// entry is evicted so that the servers reject the request themselves.
     async fn cached_for(&self, token: &str, key: &dyn Key, refreshed: bool) -> Option<Authorizer> {
         let who = self.resolve(token).await.ok();
         if who.is_none() {
@@ -306,13 +310,13 @@ impl Agent {
     }
 }
 
-/// The agent, as long as it is there.
+/// Upgrades a weak agent handle, or fails if the agent has been dropped.
 pub(super) fn upgrade(agent: &Weak<super::Inner>) -> Result<Agent> {
     let inner = agent.upgrade().ok_or_else(|| Error::new("the agent is shutting down"))?;
     Ok(Agent { inner })
 }
 
-/// Lets the cache of an agent forget what is not used, as long as the agent is there.
+/// Periodically evicts unused entries until the agent is dropped.
 pub(super) async fn sweep(agent: Weak<super::Inner>) {
     let mut ticks = tokio::time::interval(SWEEP);
     loop {

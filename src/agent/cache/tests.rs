@@ -1,11 +1,11 @@
-//! The rules of the cache, on a source whose answers the test sets.
+//! Cache tests against a fake data source.
 
 use super::*;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::watch;
 use tribune_types::Index;
 
-/// What the servers would say.
+/// A stand-in for the servers.
 struct Source {
     answer: watch::Sender<Result<(Index, &'static str)>>,
     fetches: AtomicUsize,
@@ -41,7 +41,7 @@ impl Source {
                     answers.wait_for(|answer| answer.as_ref().map_or(true, |(index, _)| seen == 0 || *index > seen));
                 let (index, text) = tokio::time::timeout(REFRESH_WAIT.to_std(), news).await.map_or_else(
                     |_| source.answer.borrow().clone(),
-                    |news| news.expect("the source is there").clone(),
+                    |news| news.expect("source is alive").clone(),
                 )?;
                 let meta = QueryMeta { index, ..QueryMeta::default() };
                 Ok(Answer { meta, body: Body::typed(text), not_found: false })
@@ -62,7 +62,7 @@ async fn get(cache: &Cache, source: &Arc<Source>, refreshed: bool, wanted: Wante
 const MISS: Hit = Hit { age: None };
 const CURRENT: Hit = Hit { age: Some(Duration::ZERO) };
 
-/// Reads until what it gives is as expected.
+/// Polls the cache until it returns a hit that matches `expected`.
 async fn until(cache: &Cache, source: &Arc<Source>, expected: impl Fn(Text, Duration) -> bool) {
     loop {
         let (text, found) = get(cache, source, true, Wanted::default()).await.expect("a value");
@@ -82,7 +82,7 @@ async fn a_refreshed_value_is_current_without_asking() {
     source.set(6, "new");
     until(&cache, &source, |text, age| text == "new" && age.is_zero()).await;
     let picky = Wanted { must_revalidate: true, max_age: Some(Duration::ZERO), ..any };
-    assert_eq!(get(&cache, &source, true, picky).await, Ok(("new", CURRENT)), "always as new as it can be");
+    assert_eq!(get(&cache, &source, true, picky).await, Ok(("new", CURRENT)), "refreshed entries ignore revalidation");
     assert!(source.fetches() <= 3 && cache.len() == 1);
 }
 
@@ -109,7 +109,7 @@ async fn a_refreshed_value_outlives_its_source_and_tells_its_age() {
     get(&cache, &source, true, Wanted::default()).await.expect("fetched");
     source.fail();
     until(&cache, &source, |text, age| text == "kept" && !age.is_zero()).await;
-    assert_eq!(get(&cache, &source, true, wait(60_000)).await, Err(Error::new("away")), "who waits is told");
+    assert_eq!(get(&cache, &source, true, wait(60_000)).await, Err(Error::new("away")), "blocking read gets the error");
     assert!(source.fetches() < 10, "{} fetches while the source is away", source.fetches());
     source.set(5, "kept");
     assert_eq!(get(&cache, &source, true, wait(20)).await, Ok(("kept", MISS)));
@@ -149,7 +149,7 @@ async fn other_values_are_as_old_as_the_caller_bears() {
     let patient = |stale_if_error| Wanted { stale_if_error, ..fresh };
     assert_eq!(text(get(&cache, &source, false, patient(hour)).await), Ok(("third", true)));
     assert!(get(&cache, &source, false, patient(Duration::from_nanos(1))).await.is_err(), "too old");
-    assert_eq!(text(get(&cache, &source, false, any).await), Ok(("third", true)), "for who takes any");
+    assert_eq!(text(get(&cache, &source, false, any).await), Ok(("third", true)), "no freshness requirement");
 }
 
 #[tokio::test]
@@ -168,7 +168,7 @@ async fn fetching_is_bounded_by_the_rate_in_force() {
     for _ in 0..4 {
         get(&cache, &source, false, fresh).await.expect("fetched");
     }
-    assert!(begun.elapsed() >= Duration::from_millis(95), "two at once, two more after 50 ms each");
+    assert!(begun.elapsed() >= Duration::from_millis(95), "burst of two, two more after 50 ms each");
     cache.configure(f64::INFINITY, 1);
     for _ in 0..1000 {
         get(&cache, &source, false, fresh).await.expect("fetched, and not at 20 per second");
@@ -193,7 +193,7 @@ async fn unused_entries_and_those_that_are_too_many_are_forgotten() {
     cache.sweep(Duration::ZERO);
     assert_eq!(cache.len(), 1, "the one that is being read");
     while source.answer.receiver_count() > 0 {
-        tokio::task::yield_now().await; // nobody refreshes a forgotten entry
+        tokio::task::yield_now().await; // an evicted entry stops refreshing
     }
     waiting.abort();
     assert!(waiting.await.is_err());

@@ -22,7 +22,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Queries the `retry_join` hosts on this server's RPC port, before this server has joined anything.
 ///
 /// # Errors
-/// One of them has a leader, and its Raft configuration does not contain this server.
+/// Returns an error if one of them has a leader and its Raft configuration omits this server.
 pub(super) async fn check_membership(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Result<()> {
     let (own, max_age) = (server_address(config)?, config.server_rejoin_age_max);
     let connections = Connections::new(ConnectionSettings {

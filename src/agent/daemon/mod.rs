@@ -1,4 +1,4 @@
-//! The process of an agent: start, signals, reload, leave, exit code (`spec/cli.md` 10).
+//! The agent process: startup, signals, reload, graceful leave and exit code (`spec/cli.md` 10).
 
 mod absence;
 pub mod memory;
@@ -22,32 +22,33 @@ use tribune_telemetry::{audit, logging, metrics};
 use tribune_tls::Configurator;
 use tribune_types::{Error, GoDuration, Result, version};
 
-/// A frontend on its way to being open: the task ends when the frontend has closed after `stop`.
+/// Resolves once a frontend is listening. The returned task ends when the frontend has shut down
+/// after `stop`.
 pub type Opening = BoxFuture<'static, Result<JoinHandle<()>>>;
 
-/// A way into the agent: the HTTP API, the DNS server. The command line hands the frontends in, because they are above this
-/// room. `open` binds the listeners, serves until `stop` is set, and returns once everything is bound.
+/// A server that exposes the agent, such as the HTTP API or DNS. The CLI passes frontends in
+/// because their crates depend on this one.
 #[derive(Clone, Copy)]
 pub struct Frontend {
-    /// `HTTP`, `DNS`: what the log calls it.
+    /// The protocol name for logs, such as `HTTP` or `DNS`.
     pub name: &'static str,
-    /// Binds and serves; the returned task ends when the frontend has closed after `stop`.
+    /// Binds the listeners and returns the task that serves them until `stop` is set.
     pub open: fn(Agent, watch::Receiver<bool>) -> Opening,
 }
 
-/// Longest graceful leave.
+/// Time limit for a graceful leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Longest way out of an agent whose disk or consensus failed.
+/// Time limit for shutdown after a fatal disk or Raft failure.
 const BROKEN_END_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest wait for the frontends to close.
+/// Time limit for each frontend to shut down.
 const FRONTENDS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time between two marks of a server's presence.
+/// Interval between updates of the server metadata file.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Tries and pause of the connection to syslog.
+/// Number of attempts to connect to syslog, and the delay between them.
 const SYSLOG_TRIES: (u32, Duration) = (12, Duration::from_secs(5));
 
 /// Runs an agent in the foreground and returns the exit code.
@@ -88,13 +89,13 @@ pub fn run(load: Load, frontends: &'static [Frontend]) -> i32 {
     code
 }
 
-/// An error before there is a log.
+/// Prints an error that occurs before logging is set up and returns the exit code.
 fn refuse(text: &str) -> i32 {
     eprintln!("==> {text}");
     1
 }
 
-/// A configured level in the terms of the log.
+/// Converts a configured log level to a `tracing` level.
 pub fn level(level: LogLevel) -> tracing::Level {
     match level {
         LogLevel::Trace => tracing::Level::TRACE,
@@ -134,7 +135,7 @@ fn start_log(config: &RuntimeConfig) -> std::result::Result<(), String> {
     }
 }
 
-/// Rules of `prefix_filter` with their signs.
+/// Returns the `prefix_filter` rules with their `+` and `-` signs.
 pub(super) fn prefix_filter(config: &RuntimeConfig) -> Vec<String> {
     let allowed = config.telemetry.allowed_prefixes.iter().map(|prefix| format!("+{prefix}"));
     allowed.chain(config.telemetry.blocked_prefixes.iter().map(|prefix| format!("-{prefix}"))).collect()
@@ -158,7 +159,7 @@ fn start_metrics(config: &RuntimeConfig) {
     metrics::gauge_labels("version", 1.0, &labels);
 }
 
-/// What lives as long as the agent does.
+/// Resources that live as long as the agent.
 struct Process {
     agent: Agent,
     frontends: Vec<(&'static str, JoinHandle<()>)>,
@@ -211,11 +212,11 @@ async fn live(
     let code = tokio::select! {
         code = serve(&process.agent, &mut signals) => code,
         reason = out_of_order(&process.agent) => {
-            tracing::error!(target: "agent", error = %reason, "This server cannot go on and ends, so that it is started anew");
+            tracing::error!(target: "agent", error = %reason, "fatal server error, exiting so that the server can be restarted");
             notify::stopping();
-            // what broke may keep the end from coming
+            // The failure may also block shutdown.
             if tokio::time::timeout(BROKEN_END_TIMEOUT, process.end()).await.is_err() {
-                tracing::error!(target: "agent", "Timeout on the way out. Exiting");
+                tracing::error!(target: "agent", "shutdown timed out, exiting");
             }
             return 1;
         }
@@ -236,7 +237,7 @@ async fn start(
     warnings: &[String],
     frontends: &'static [Frontend],
 ) -> Result<Process> {
-    // a second installation of the provider is refused and harmless
+    // Installing the provider twice fails, which is harmless.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (data_dir, node_id) = identity(&config)?;
     if let Some(data_dir) = data_dir.as_ref().filter(|_| config.server) {
@@ -297,7 +298,7 @@ async fn start(
     }
 }
 
-/// What to say when everybody who reaches this agent may do everything, and others than this machine reach it.
+/// Returns a warning if ACLs are disabled and the API listens on a non-loopback address.
 fn open_to_all(config: &RuntimeConfig) -> Option<String> {
     let frontends = [&config.http_addrs, &config.https_addrs];
     let addresses = frontends.into_iter().flatten().filter_map(|listener| listener.ip());
@@ -305,14 +306,14 @@ fn open_to_all(config: &RuntimeConfig) -> Option<String> {
         addresses.filter(|address| !address.ip().is_loopback()).map(|address| address.to_string()).collect();
     (!config.acl.enabled && !open.is_empty()).then(|| {
         format!(
-            "ACLs are disabled and the API listens on {}: everybody who reaches it may read and change everything. \
+            "ACLs are disabled and the API listens on {}: any client that can reach it has full read and write access. \
              Set acl.enabled, or listen on a loopback address",
             open.join(", ")
         )
     })
 }
 
-/// The data directory, locked, and the node id.
+/// Locks the data directory and determines the node ID.
 fn identity(config: &RuntimeConfig) -> Result<(Option<DataDir>, String)> {
     let random = config.disable_host_node_id;
     let path = config.data_dir.as_deref().filter(|_| !config.dev_mode);
@@ -333,7 +334,7 @@ fn identity(config: &RuntimeConfig) -> Result<(Option<DataDir>, String)> {
     Ok((Some(data_dir), id))
 }
 
-/// What goes to the audit log; no sinks while it is off.
+/// Returns the audit log settings, with no sinks if auditing is disabled.
 pub(super) fn audit_settings(config: &RuntimeConfig) -> audit::Settings {
     let sinks = config.audit.sinks.iter().filter(|_| config.audit.enabled).map(|sink| {
         let rotation = logging::Rotation {
@@ -352,7 +353,7 @@ pub(super) fn audit_settings(config: &RuntimeConfig) -> audit::Settings {
 }
 
 impl Process {
-    /// Starts duties and frontends, and writes the pid file.
+    /// Starts the background tasks and frontends, and writes the PID file.
     async fn open(&mut self, config: &RuntimeConfig, frontends: &'static [Frontend]) -> Result<()> {
         self.agent.start_duties()?;
         if let Some(path) = config.data_dir.clone().filter(|_| config.server && !config.dev_mode) {
@@ -396,7 +397,7 @@ impl Process {
 
 async fn keep_presence(data_dir: PathBuf, node_id: String) {
     loop {
-        // once at the start too: now there is a log
+        // Also runs immediately, to record that the Raft log now exists.
         if let Err(error) = super::data_dir::write_presence(&data_dir, &node_id, SystemTime::now()) {
             tracing::error!(target: "agent", error = %error, "failed to update server metadata");
         }
@@ -409,8 +410,8 @@ fn write_pid_file(path: &Path) -> Result<()> {
     written.map_err(|error| Error::new(format!("Could not open pid file: {}: {error}", path.display())))
 }
 
-/// Returns when the agent can never do its work again, and says why. A full disk is no such case: what was written before can
-/// be read, and there may be space again.
+/// Waits for an unrecoverable failure and returns its cause. A full disk does not count: existing
+/// data stays readable, and space may be freed.
 async fn out_of_order(agent: &Agent) -> String {
     match agent.delegate() {
         Delegate::Server(server) => server.raft().failure().await,
@@ -447,7 +448,7 @@ async fn serve(agent: &Agent, signals: &mut Signals) -> i32 {
     }
 }
 
-/// Leaves within the time limit; another signal ends it.
+/// Leaves the cluster, giving up on a timeout or a second signal.
 async fn leave_gracefully(agent: &Agent, signals: &mut Signals) -> i32 {
     tracing::info!(target: "agent", "Gracefully shutting down agent...");
     let timeout = tokio::time::sleep(LEAVE_TIMEOUT);

@@ -1,4 +1,4 @@
-//! The server of an agent, as its configuration wants it.
+//! Builds and starts the embedded server from the agent's configuration.
 
 use crate::{Delegate, auto, gossip};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -17,7 +17,7 @@ use tribune_tls::Configurator;
 use tribune_types::operator::AutopilotConfig;
 use tribune_types::{Error, Result};
 
-/// The server of this agent with its port and its pools.
+/// Starts the server with its RPC listener and gossip pools.
 pub async fn start(
     config: &RuntimeConfig,
     acl: AclSettings,
@@ -49,7 +49,7 @@ pub async fn start(
     Ok((lan, wan, Delegate::Server(server)))
 }
 
-/// The way to other datacenters through mesh gateways, if it is the configured one.
+/// Returns the transport for WAN federation through mesh gateways, if enabled.
 fn gateways(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Option<Arc<Gateways>> {
     if !config.federates_through_gateways {
         return None;
@@ -57,8 +57,8 @@ fn gateways(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Option<Arc<Gatew
     if tls.identity().is_none() || tls.manual_roots().is_empty() {
         tracing::warn!(
             target: "agent",
-            "connect.enable_mesh_gateway_wan_federation needs an authority and a certificate for servers (tls.internal_rpc): \
-             without them no other datacenter is reached"
+            "connect.enable_mesh_gateway_wan_federation needs a CA and a server certificate (tls.internal_rpc): \
+             without them other datacenters are unreachable"
         );
     }
     let gateways = Gateways::new(tls.clone(), &config.datacenter, &config.primary_datacenter);
@@ -66,7 +66,8 @@ fn gateways(config: &RuntimeConfig, tls: &Arc<Configurator>) -> Option<Arc<Gatew
     Some(Arc::new(gateways))
 }
 
-/// Whom this server hands configurations to; none without `auto_config.authorization`.
+/// Builds the authorizer for `auto_config` requests, or `None` if `auto_config.authorization` is
+/// disabled.
 pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
     if !config.auto_config.authorization.enabled {
         return Ok(None);
@@ -75,7 +76,7 @@ pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
     if rules.claim_assertions.is_empty() {
         tracing::warn!(
             target: "agent",
-            "auto_config.authorization.static has no claim_assertions: whoever has a token may take the name of any node"
+            "auto_config.authorization.static has no claim_assertions: any client with a valid JWT can claim any node name"
         );
     }
     let tokens = JwtConfig {
@@ -98,7 +99,7 @@ pub fn authorizer(config: &RuntimeConfig) -> Result<Option<Arc<AutoConfig>>> {
     AutoConfig::new(tokens, rules.claim_assertions, auto::common(config)).map(|made| Some(Arc::new(made)))
 }
 
-/// Binds the server port.
+/// Binds the RPC port.
 async fn server_port(config: &RuntimeConfig) -> Result<Port> {
     let Some(address) = config.rpc_bind_addr else { return Err(Error::new("server-port must be greater than zero")) };
     let limits = PortLimits {
@@ -118,7 +119,7 @@ async fn server_port(config: &RuntimeConfig) -> Result<Port> {
     rpc::listen(address, limits).await.map_err(failed)
 }
 
-/// Address and port of the server that others are told.
+/// Returns the server's advertised RPC address.
 pub(super) fn server_address(config: &RuntimeConfig) -> Result<SocketAddr> {
     let advertised = config.advertise_addr.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let port = u16::try_from(config.ports.server).map_err(|_| Error::new("server-port must be greater than zero"))?;
@@ -182,7 +183,7 @@ fn has_join_addresses(config: &RuntimeConfig) -> bool {
     !config.join.retry_join.iter().all(is_own) || config.data_dir.as_ref().is_some_and(remembers_others)
 }
 
-/// How many requests per second the server takes up.
+/// Returns the server's request rate limits.
 fn request_limits(config: &RuntimeConfig) -> RequestLimits {
     let limits = &config.limits.request_limits;
     let mode = match limits.mode {
@@ -193,7 +194,7 @@ fn request_limits(config: &RuntimeConfig) -> RequestLimits {
     RequestLimits { mode, read_rate: limits.read_rate, write_rate: limits.write_rate }
 }
 
-/// When the server takes snapshots.
+/// Returns the Raft snapshot settings.
 fn snapshots(config: &RuntimeConfig) -> SnapshotRules {
     SnapshotRules {
         interval: config.raft.raft_snapshot_interval.to_std(),
@@ -202,7 +203,7 @@ fn snapshots(config: &RuntimeConfig) -> SnapshotRules {
     }
 }
 
-/// What a reload changes of a server.
+/// Returns the server settings that a reload can change.
 pub fn reconfiguration(config: &RuntimeConfig) -> Reconfiguration {
     Reconfiguration {
         requests: request_limits(config),

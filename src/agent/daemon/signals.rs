@@ -1,9 +1,9 @@
-//! Signals to an agent (`spec/cli.md` 10).
+//! Signal handling (`spec/cli.md` 10).
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tribune_telemetry::metrics;
 
-/// The signals that mean something to an agent.
+/// Streams of the signals that the agent handles.
 pub struct Signals {
     hangup: Signal,
     interrupt: Signal,
@@ -12,7 +12,7 @@ pub struct Signals {
     dump: Signal,
 }
 
-/// A signal that needs an answer.
+/// A signal that the caller must act on.
 pub enum Caught {
     Hangup,
     Interrupt,
@@ -20,7 +20,7 @@ pub enum Caught {
 }
 
 impl Caught {
-    /// Its name in the log.
+    /// Returns the signal's name for logs.
     pub fn name(&self) -> &'static str {
         match self {
             Caught::Hangup => "hangup",
@@ -31,7 +31,7 @@ impl Caught {
 }
 
 impl Signals {
-    /// Takes the signals over.
+    /// Installs the signal handlers.
     pub fn listen() -> std::io::Result<Signals> {
         Ok(Signals {
             hangup: signal(SignalKind::hangup())?,
@@ -42,7 +42,8 @@ impl Signals {
         })
     }
 
-    /// The next signal that needs an answer; SIGUSR1 dumps the metrics, SIGPIPE is ignored.
+    /// Waits for SIGHUP, SIGINT or SIGTERM. Meanwhile SIGUSR1 dumps the metrics and SIGPIPE is
+    /// ignored.
     pub async fn next(&mut self) -> Caught {
         loop {
             tokio::select! {

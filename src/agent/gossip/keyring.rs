@@ -1,4 +1,5 @@
-//! The keyring files (`spec/gossip.md` 6.7). A file that exists wins over the configured key.
+//! Gossip keyring files (`spec/gossip.md` 6.7). An existing file takes precedence over the
+//! configured key.
 
 use crate::data_dir::is_blank;
 use base64::Engine;
@@ -10,32 +11,32 @@ use tribune_config::RuntimeConfig;
 use tribune_types::secret::hidden;
 use tribune_types::{Error, Result};
 
-/// File of the pool of the datacenter.
+/// The LAN keyring file.
 pub(super) const LOCAL: &str = "serf/local.keyring";
 
-/// File of the pool of all servers.
+/// The WAN keyring file.
 pub(super) const REMOTE: &str = "serf/remote.keyring";
 
-/// Lengths of AES keys, bytes.
+/// Valid AES key lengths in bytes.
 const LENGTHS: [usize; 3] = [16, 24, 32];
 
-/// Largest keyring file that is read, bytes.
+/// Maximum size of a keyring file in bytes.
 const FILE_LIMIT: u64 = 1 << 20;
 
-/// A keyring as a pool starts with it.
+/// The initial keyring of a pool.
 #[derive(derive_more::Debug, Default, PartialEq)]
 pub(super) struct Loaded {
     /// The keys, the primary one first.
     #[debug("{}", hidden(keys))]
     pub keys: Vec<Vec<u8>>,
-    /// Where changes are saved.
+    /// The file that keyring changes are saved to.
     pub file: Option<PathBuf>,
 }
 
-/// Loads the keyring of a pool; the file is made from the configured key when it is missing.
+/// Loads a pool's keyring, creating the file from the configured key if it is missing.
 ///
 /// # Errors
-/// `Failed to configure keyring: ...`.
+/// Returns `Failed to configure keyring: ...`.
 pub(super) fn load(config: &RuntimeConfig, name: &str, pool: &str) -> Result<Loaded> {
     load_from(config, name, pool).map_err(|reason| Error::new(format!("Failed to configure keyring: {reason}")))
 }
@@ -56,7 +57,7 @@ fn load_from(config: &RuntimeConfig, name: &str, pool: &str) -> Result<Loaded, S
         return Err(format!("{} is empty: delete it, and set encrypt to a key of the cluster", file.display()));
     }
     if emptied {
-        tracing::warn!(target: "agent", keyring = pool, "keyring is empty, it is made anew from the key provided with -encrypt");
+        tracing::warn!(target: "agent", keyring = pool, "keyring is empty, recreating it from the key provided with -encrypt");
     }
     match &configured {
         Some(key) if !existed => create(&file, key).map_err(|error| format!("{}: {error}", file.display()))?,
@@ -82,7 +83,7 @@ fn read(file: &Path) -> Result<Vec<Vec<u8>>, String> {
     let failed = |reason: String| format!("{}: {reason}", file.display());
     let length = std::fs::metadata(file).map_err(|error| failed(error.to_string()))?.len();
     if length > FILE_LIMIT {
-        return Err(failed(format!("{length} bytes are too many for a keyring")));
+        return Err(failed(format!("keyring file is too large ({length} bytes)")));
     }
     let text = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
     let texts: Vec<String> = serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))?;
@@ -99,7 +100,7 @@ fn create(file: &Path, key: &[u8]) -> std::io::Result<()> {
     let temporary = file.with_extension("keyring.tmp");
     let mut options = std::fs::OpenOptions::new();
     let mut opened = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    opened.write_all(&serde_json::to_vec(&[STANDARD.encode(key)]).expect("a list of texts is JSON"))?;
+    opened.write_all(&serde_json::to_vec(&[STANDARD.encode(key)]).expect("strings are serializable"))?;
     opened.sync_all()?;
     std::fs::rename(&temporary, file)
 }

@@ -1,10 +1,10 @@
-//! What an agent announces about itself in gossip (`spec/gossip.md` 6.2).
+//! The Serf tags that an agent advertises (`spec/gossip.md` 6.2).
 
 use tribune_config::RuntimeConfig;
 use tribune_gossip::Tags;
 use tribune_types::version;
 
-/// The tags of the pool of the datacenter.
+/// Returns the agent's tags for the LAN pool.
 pub(crate) fn tags(config: &RuntimeConfig, node_id: &str) -> Tags {
     let (vsn, vsn_min, vsn_max) = super::protocol_versions();
     let build = format!("{}:{}", version::COMPATIBLE, &version::REVISION[..version::REVISION.len().min(8)]);

@@ -1,4 +1,4 @@
-//! What an agent announces, and whom it accepts (`spec/gossip.md` 6.2 and 6.4).
+//! Tests of gossip tags and merge checks (`spec/gossip.md` 6.2 and 6.4).
 
 use super::*;
 use std::net::{IpAddr, Ipv4Addr};
@@ -114,7 +114,7 @@ fn members_of_other_datacenters_are_refused() {
 fn only_servers_are_in_the_wan_pool_whatever_their_datacenter() {
     let tags = tags(&config(true), "id");
     let server = Member { tags: Arc::new(tags), status: MemberStatus::None, ..member("a.dc1", &[]) };
-    assert_eq!(wan_check(&[server]), Ok(()), "somebody new");
+    assert_eq!(wan_check(&[server]), Ok(()), "new member");
     let client = member("b.dc2", &[("role", "node"), ("dc", "dc2")]);
     assert_eq!(wan_check(&[client]), Err("Member 'b.dc2' is not a server".to_owned()));
 }

@@ -1,6 +1,8 @@
-//! What this agent says about itself: the services and checks that the catalog is made to match (`spec/semantics.md` 15).
+//! The agent's local state: the services and checks that anti-entropy syncs to the catalog
+//! (`spec/semantics.md` 15).
 //!
-//! This room holds the state and knows what differs; `sync` compares and pushes, `crate::anti_entropy` says when.
+//! This module holds the state and tracks what is out of sync. `sync` compares and pushes, and
+//! `crate::anti_entropy` schedules it.
 
 mod sync;
 #[cfg(test)]
@@ -20,7 +22,7 @@ use tribune_types::same::{same_check, same_service};
 use tribune_types::secret::hidden;
 use tribune_types::{CheckStatus, Error, HealthCheck, Locality, NodeService, Result, StringMap};
 
-/// What the catalog must know of the node itself.
+/// The node's own catalog fields.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeInfo {
     /// Datacenter.
@@ -33,13 +35,13 @@ pub struct NodeInfo {
     pub address: String,
     /// Addresses by purpose.
     pub tagged_addresses: StringMap,
-    /// Metadata with the agent's own keys.
+    /// Node metadata, including the keys that the agent adds.
     pub meta: StringMap,
     /// Region and zone.
     pub locality: Option<Locality>,
 }
 
-/// Secrets that syncs use (`spec/semantics.md` 15.4).
+/// The ACL tokens that anti-entropy uses (`spec/semantics.md` 15.4).
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq)]
 pub struct SyncTokens {
     /// `acl.tokens.agent`.
@@ -54,12 +56,12 @@ pub struct SyncTokens {
 }
 
 impl SyncTokens {
-    /// Token of the agent's own work.
+    /// Returns the agent token, falling back to the default token.
     pub fn of_agent(&self) -> &str {
         if self.agent.is_empty() { &self.default } else { &self.agent }
     }
 
-    /// Token that registers an item.
+    /// Returns the token that registers a service or check.
     fn of_item<'a>(&'a self, own: &'a str, from_file: bool) -> &'a str {
         match own {
             "" if from_file && !self.config_file.is_empty() => &self.config_file,
@@ -72,13 +74,13 @@ impl SyncTokens {
 /// Settings of the local state.
 #[derive(Clone, Debug, Default)]
 pub struct LocalSettings {
-    /// The node.
+    /// The node's catalog fields.
     pub node: NodeInfo,
-    /// Secrets.
+    /// The tokens to sync with.
     pub tokens: SyncTokens,
-    /// Store no output.
+    /// Whether to discard check output.
     pub discard_check_output: bool,
-    /// How long output-only changes wait; zero for not at all.
+    /// How long to defer output-only changes, or zero to sync them immediately.
     pub check_update_interval: Duration,
 }
 
@@ -102,7 +104,7 @@ struct CheckState {
     from_file: bool,
     in_sync: bool,
     deleted: bool,
-    /// No result has come since it was defined: the first one is pushed with its output, whatever its status.
+    /// True until the first result, which is synced immediately even if the status is unchanged.
     awaited: bool,
     /// When an output-only change is due to be pushed.
     deferred: Option<Instant>,
@@ -121,27 +123,27 @@ pub struct LocalState {
     settings: RwLock<LocalSettings>,
     tables: RwLock<Tables>,
     changes: watch::Sender<u64>,
-    /// Something is out of sync, or a deferred push was armed.
+    /// Set when something is out of sync or a deferred update was scheduled.
     sync_wanted: AtomicBool,
     wake: Notify,
     paused: AtomicUsize,
-    /// The agent leaves: it says nothing to the catalog any more.
+    /// Set while the agent is leaving, to stop all catalog writes.
     silent: AtomicBool,
     pushing: tokio::sync::Mutex<()>,
 }
 
-/// 404 with the reference's hint.
+/// Returns Consul's 404 error for an unknown service ID.
 pub fn unknown_service(id: &str) -> Error {
     Error::not_found(format!("Unknown service ID {id:?}. Ensure that the service ID is passed, not the service name."))
 }
 
-/// 404 with the reference's hint.
+/// Returns Consul's 404 error for an unknown check ID.
 pub fn unknown_check(id: &str) -> Error {
     Error::not_found(format!("Unknown check ID {id:?}. Ensure that the check ID is passed, not the check name."))
 }
 
 impl LocalState {
-    /// An empty state of a node.
+    /// Creates a state with no services or checks.
     pub fn new(settings: LocalSettings) -> LocalState {
         LocalState {
             settings: RwLock::new(settings),
@@ -155,7 +157,7 @@ impl LocalState {
         }
     }
 
-    /// Replaces the settings; a different node is pushed.
+    /// Replaces the settings and requests a sync if the node's fields changed.
     pub fn configure(&self, settings: LocalSettings) {
         let node_changed = self.settings.read().node != settings.node;
         *self.settings.write() = settings;
@@ -165,55 +167,55 @@ impl LocalState {
         }
     }
 
-    /// All services by id.
+    /// Returns all services by ID.
     pub fn services(&self) -> BTreeMap<String, Arc<NodeService>> {
         let tables = self.tables.read();
         tables.live_services().map(|(id, state)| (id.clone(), state.service.clone())).collect()
     }
 
-    /// A service.
+    /// Returns the service with this ID.
     pub fn service(&self, id: &str) -> Option<Arc<NodeService>> {
         let tables = self.tables.read();
         tables.services.get(id).filter(|state| !state.deleted).map(|state| state.service.clone())
     }
 
-    /// The first service for which this is true.
+    /// Returns the first service that matches a predicate.
     pub fn find_service(&self, wanted: impl Fn(&NodeService) -> bool) -> Option<Arc<NodeService>> {
         let tables = self.tables.read();
         let found = tables.live_services().find(|(_, state)| wanted(&state.service));
         found.map(|(_, state)| state.service.clone())
     }
 
-    /// Token that a service was registered with.
+    /// Returns the token that a service was registered with.
     pub fn service_token(&self, id: &str) -> Option<String> {
         let tables = self.tables.read();
         tables.services.get(id).filter(|state| !state.deleted).map(|state| state.token.clone())
     }
 
-    /// All checks by id.
+    /// Returns all checks by ID.
     pub fn checks(&self) -> BTreeMap<String, Arc<HealthCheck>> {
         let tables = self.tables.read();
         tables.live_checks().map(|(id, state)| (id.clone(), state.check.clone())).collect()
     }
 
-    /// A check.
+    /// Returns the check with this ID.
     pub fn check(&self, id: &str) -> Option<Arc<HealthCheck>> {
         let tables = self.tables.read();
         tables.checks.get(id).filter(|state| !state.deleted).map(|state| state.check.clone())
     }
 
-    /// Token that a check was registered with.
+    /// Returns the token that a check was registered with.
     pub fn check_token(&self, id: &str) -> Option<String> {
         let tables = self.tables.read();
         tables.checks.get(id).filter(|state| !state.deleted).map(|state| state.token.clone())
     }
 
-    /// The checks of a service.
+    /// Returns the checks of a service.
     pub fn checks_of(&self, service_id: &str) -> Vec<Arc<HealthCheck>> {
         self.filter_checks(|check| check.service_id == service_id)
     }
 
-    /// The checks that decide a service's health: its own and those of the node.
+    /// Returns the checks that determine a service's health: its own and the node's.
     pub fn health_of(&self, service_id: &str) -> Vec<Arc<HealthCheck>> {
         self.filter_checks(|check| check.service_id == service_id || check.service_id.is_empty())
     }
@@ -223,7 +225,8 @@ impl LocalState {
         tables.live_checks().filter(|(_, state)| wanted(&state.check)).map(|(_, state)| state.check.clone()).collect()
     }
 
-    /// Ids of the services and checks that came from configuration files, or that the agent made itself.
+    /// Returns the IDs of services and checks that come from configuration files or from the agent
+    /// itself.
     pub fn ids_from_files(&self) -> (Vec<String>, Vec<String>) {
         let tables = self.tables.read();
         let services = tables.live_services().filter(|(_, state)| state.from_file);
@@ -238,20 +241,20 @@ impl LocalState {
         services.map(|(_, state)| NodeService::clone(&state.service)).collect()
     }
 
-    /// Services and checks, counted.
+    /// Returns the number of services and the number of checks.
     pub fn counts(&self) -> (usize, usize) {
         let tables = self.tables.read();
         (tables.live_services().count(), tables.live_checks().count())
     }
 
-    /// Checks of services that have been critical, with how long.
+    /// Returns the critical service checks and how long each has been critical.
     pub fn critical_for(&self, now: Instant) -> Vec<(Arc<HealthCheck>, Duration)> {
         let tables = self.tables.read();
         let since = |state: &CheckState| Some((state.check.clone(), now.duration_since(state.critical_since?)));
         tables.live_checks().filter(|(_, s)| !s.check.service_id.is_empty()).filter_map(|(_, s)| since(s)).collect()
     }
 
-    /// A receiver that fires on every change of services or checks.
+    /// Returns a receiver that is notified of every change to services or checks.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
@@ -267,7 +270,7 @@ impl LocalState {
     /// Adds or replaces a check.
     ///
     /// # Errors
-    /// `Check ID "c" refers to non-existent service ID "s"`.
+    /// Returns `Check ID "c" refers to non-existent service ID "s"` if the service is unknown.
     pub fn add_check(&self, mut check: HealthCheck, token: &str, from_file: bool) -> Result<()> {
         let (node, discard) = {
             let settings = self.settings.read();
@@ -284,10 +287,10 @@ impl LocalState {
         Ok(())
     }
 
-    /// Removes a service, and the checks named with it.
+    /// Removes a service and its checks.
     ///
     /// # Errors
-    /// 404 for an unknown id.
+    /// Returns 404 if the ID is unknown.
     pub fn remove_service(&self, id: &str) -> Result<()> {
         let mut tables = self.tables.write();
         match tables.services.get_mut(id).filter(|state| !state.deleted) {
@@ -305,7 +308,7 @@ impl LocalState {
     /// Removes a check.
     ///
     /// # Errors
-    /// 404 for an unknown id.
+    /// Returns 404 if the ID is unknown.
     pub fn remove_check(&self, id: &str) -> Result<()> {
         let mut tables = self.tables.write();
         match tables.checks.get_mut(id).filter(|state| !state.deleted) {
@@ -317,8 +320,8 @@ impl LocalState {
         Ok(())
     }
 
-    /// Takes a result of a check. The first one and a new status are pushed at once; a new output alone waits
-    /// (`spec/semantics.md` 15.1).
+    /// Records a check result. The first result and status changes sync immediately, while
+    /// output-only changes are deferred (`spec/semantics.md` 15.1).
     pub fn update_check(&self, id: &str, status: CheckStatus, output: &str, now: Instant) {
         let (discard, interval) = {
             let settings = self.settings.read();
@@ -350,7 +353,7 @@ impl LocalState {
         self.changed();
     }
 
-    /// Makes deferred outputs that are due ready to be pushed; returns when the next one is due.
+    /// Marks deferred output changes that are due as out of sync, and returns when the next is due.
     pub fn release_deferred(&self, now: Instant) -> Option<Instant> {
         let mut tables = self.tables.write();
         let mut next = None;
@@ -367,37 +370,37 @@ impl LocalState {
         next
     }
 
-    /// Stops syncs until the guard is dropped; several guards may exist.
+    /// Pauses syncing until the guard is dropped. Guards can be nested.
     pub fn pause(self: &Arc<Self>) -> Pause {
         self.paused.fetch_add(1, SeqCst);
         Pause(self.clone())
     }
 
-    /// True while syncs are paused.
+    /// Returns whether syncing is paused.
     pub fn is_paused(&self) -> bool {
         self.paused.load(SeqCst) > 0
     }
 
-    /// Nothing is pushed any more; ends when a push that was under way has ended.
+    /// Stops all catalog writes and waits for an in-flight sync to finish.
     pub async fn fall_silent(&self) {
         self.silent.store(true, SeqCst);
         drop(self.pushing.lock().await);
     }
 
-    /// Takes [`LocalState::fall_silent`] back.
+    /// Undoes [`LocalState::pause_sync`].
     pub fn speak_again(&self) {
         self.silent.store(false, SeqCst);
         self.want_sync();
     }
 
-    /// Waits until something may need a push, or a deferred push was armed.
+    /// Waits until something may need syncing or a deferred update is scheduled.
     pub async fn sync_wanted(&self) {
         while !self.sync_wanted.swap(false, SeqCst) {
             self.wake.notified().await;
         }
     }
 
-    /// Something is out of sync.
+    /// Returns whether anything is out of sync.
     pub fn is_dirty(&self) -> bool {
         let tables = self.tables.read();
         !tables.node_in_sync
@@ -416,7 +419,7 @@ impl LocalState {
     }
 }
 
-/// Keeps syncs from starting while it lives.
+/// Guard that prevents syncs from starting.
 pub struct Pause(Arc<LocalState>);
 
 impl Drop for Pause {
@@ -442,9 +445,9 @@ impl Tables {
             old.in_sync && !old.deleted && old.token == token && same_service(&old.service, &service)
         });
         let id = service.id.clone();
-        // what the catalog has under another spelling is replaced, not removed
+        // An ID that differs only in case replaces the catalog row, so it must not be deregistered.
         self.services.retain(|other, _| *other == id || !is_same(other, &id));
-        // checks repeat the name and the tags of their service
+        // Checks carry a copy of their service's name and tags.
         let tags = service.tags.clone().unwrap_or_default();
         for state in self.checks.values_mut().filter(|state| state.check.service_id == id) {
             if state.check.service_name != service.service || state.check.service_tags != tags {
@@ -489,7 +492,8 @@ impl Tables {
     }
 }
 
-/// A hash of what a service is, 16 hex digits: equal services have equal hashes (`ContentHash` of `/v1/agent/service/:id`).
+/// Returns a 16-digit hex hash of a service's definition, the `ContentHash` of
+/// `/v1/agent/service/:id`.
 pub fn content_hash(service: &NodeService) -> String {
     use sha2::{Digest, Sha256};
     let mut service = service.clone();

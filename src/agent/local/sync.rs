@@ -1,4 +1,5 @@
-//! Compares the local state with the catalog, and pushes what differs (`spec/semantics.md` 15.3 and 15.4).
+//! The anti-entropy sync: compares the local state with the catalog and pushes the differences
+//! (`spec/semantics.md` 15.3 and 15.4).
 
 use super::{LocalState, NodeInfo};
 use futures::future::BoxFuture;
@@ -15,7 +16,7 @@ use tribune_types::{
     Result,
 };
 
-/// The catalog as anti-entropy uses it.
+/// The catalog RPCs that anti-entropy uses.
 pub trait Catalog: Send + Sync {
     /// `Catalog.Register`
     fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<()>>;
@@ -27,7 +28,7 @@ pub trait Catalog: Send + Sync {
     fn node_checks(&self, request: NodeRequest) -> BoxFuture<'_, Result<IndexedHealthChecks>>;
 }
 
-/// Some items could not be synced; the rest was.
+/// The errors of the items that failed to sync. All other items were synced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncError(pub Vec<Error>);
 
@@ -43,29 +44,30 @@ impl fmt::Display for SyncError {
     }
 }
 
-/// Oldest answer that the comparison accepts.
+/// Maximum staleness of the catalog reads in a full sync.
 const MAX_STALE: GoDuration = GoDuration::secs(2);
 
-/// Bytes of the checks that go to the servers together with their service; the others follow one by one.
+/// Maximum encoded size of the checks sent with their service. The rest are sent individually.
 const CHECKS_BYTES: usize = 512 << 10;
 
-/// The service and the check that leaders put on every server and that agents leave alone.
+/// The leader manages this service and this check, so agents never deregister them.
 const SERVER_SERVICE: &str = "consul";
 const LEADER_CHECK: &str = "serfHealth";
 
-/// Tagged addresses with this prefix belong to servers; agents copy them.
+/// Servers assign tagged addresses with this prefix, and agents copy them.
 const SERVER_ADDRESS_PREFIX: &str = "consul-";
 
-/// What servers take away again: a service that has left the mesh has no virtual address.
+/// Servers can also remove these addresses, because a service that leaves the mesh loses its
+/// virtual IP.
 const VIRTUAL_ADDRESS_PREFIX: &str = "consul-virtual";
 
-/// What a refusal means for an item.
+/// How to handle an error from syncing one item.
 enum Refusal {
-    /// Not again before the next full sync.
+    /// Denied by ACLs. Not retried until the next full sync.
     Blocked,
-    /// The row is gone already.
+    /// The row no longer exists.
     Unknown,
-    /// Try again.
+    /// Any other error. Retried.
     Failed,
 }
 
@@ -78,10 +80,10 @@ fn refusal(error: &Error) -> Refusal {
 }
 
 impl LocalState {
-    /// Marks everything that differs from the catalog.
+    /// Reads the node's catalog rows and marks everything that differs as out of sync.
     ///
     /// # Errors
-    /// What the catalog refused to tell.
+    /// Returns an error if a catalog read fails.
     pub async fn compare(&self, catalog: &dyn Catalog) -> Result<()> {
         let _not_while_pushing = self.pushing.lock().await;
         let request = {
@@ -108,7 +110,7 @@ impl LocalState {
 
     fn compare_node(&self, remote: Option<&Node>) {
         let in_sync = {
-            // name and datacenter are what was asked for
+            // The name and datacenter match, because the query selected by them.
             let NodeInfo { datacenter: _, name: _, id, address, tagged_addresses, meta, locality } =
                 &self.settings.read().node;
             remote.is_some_and(|node| {
@@ -186,11 +188,11 @@ impl LocalState {
         }
     }
 
-    /// Pushes everything that is out of sync: the node, services with their checks, checks. An item that fails stays out of
-    /// sync and does not stop the others.
+    /// Pushes everything that is out of sync: the node, then services with their checks, then
+    /// remaining checks. A failed item stays out of sync and does not stop the others.
     ///
     /// # Errors
-    /// The failures.
+    /// Returns the errors of all items that failed.
     pub async fn push(&self, catalog: &dyn Catalog) -> Result<(), SyncError> {
         let _one_at_a_time = self.pushing.lock().await;
         if self.silent.load(SeqCst) {
@@ -232,7 +234,7 @@ impl LocalState {
         if errors.is_empty() { Ok(()) } else { Err(SyncError(errors)) }
     }
 
-    /// Ids out of sync; the others are mentioned in the log at DEBUG.
+    /// Returns the IDs that are out of sync and logs the others at DEBUG.
     fn dirty(&self, rows: impl Fn(&super::Tables) -> Vec<(&String, bool)>, what: &str) -> Vec<String> {
         let tables = self.tables.read();
         let mut dirty = Vec::new();
@@ -246,7 +248,7 @@ impl LocalState {
         dirty
     }
 
-    /// A request about this node, without services and checks.
+    /// Builds a register request for the node alone.
     fn node_request(&self) -> RegisterRequest {
         let settings = self.settings.read();
         let node = &settings.node;
@@ -312,7 +314,7 @@ impl LocalState {
             many => request.checks = Some(many.to_vec()),
         }
         let result = catalog.register(request).await;
-        let blocked = result.as_ref().err().map(refusal).is_some_and(|refusal| matches!(refusal, Refusal::Blocked));
+        let blocked = result.as_ref().err().map(refusal).is_some_and(|failure| matches!(failure, Refusal::Blocked));
         if blocked {
             self.push_statuses(catalog, &checks).await?;
         }
@@ -433,7 +435,8 @@ impl LocalState {
         }
     }
 
-    /// Removes an item with the token that it was registered with; with the agent's own where that token may not.
+    /// Deregisters an item with its registration token, falling back to the agent token if that is
+    /// denied.
     async fn deregister(&self, catalog: &dyn Catalog, request: DeregisterRequest, own: Option<String>) -> Result<()> {
         if let Some(token) = own.filter(|token| !token.is_empty() && *token != request.token) {
             match catalog.deregister(DeregisterRequest { token, ..request.clone() }).await {
@@ -468,7 +471,7 @@ impl LocalState {
                 Ok(())
             }
             Some(Refusal::Failed) => {
-                let error = result.expect_err("it was refused");
+                let error = result.expect_err("classified as a failure");
                 tracing::warn!(target: "agent", service = %id, error = %error, "Deregistering service failed.");
                 Err(error)
             }
@@ -497,7 +500,7 @@ impl LocalState {
                 Ok(())
             }
             Some(Refusal::Failed) => {
-                let error = result.expect_err("it was refused");
+                let error = result.expect_err("classified as a failure");
                 tracing::warn!(target: "agent", check = %id, error = %error, "Deregistering check failed.");
                 Err(error)
             }
@@ -517,8 +520,8 @@ fn settle_check(tables: &mut super::Tables, pushed: &Arc<HealthCheck>) {
     }
 }
 
-/// The local service with what the catalog decides: tags where they may be overridden, addresses that servers gave it.
-/// `None` when that changes nothing.
+/// Copies the fields that the catalog owns into a local service: tags under `enable_tag_override`,
+/// and server-assigned addresses. Returns `None` if nothing changes.
 fn adopt(local: &NodeService, remote: &NodeService) -> Option<NodeService> {
     let mut service = local.clone();
     if local.enable_tag_override {

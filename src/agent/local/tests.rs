@@ -1,4 +1,4 @@
-//! The local state against a catalog in memory.
+//! Tests of the local state against an in-memory catalog.
 
 use super::*;
 use crate::anti_entropy::{AntiEntropy, Timings};
@@ -20,11 +20,11 @@ struct Rows {
     node: Option<Node>,
     services: BTreeMap<String, Arc<NodeService>>,
     checks: BTreeMap<String, Arc<HealthCheck>>,
-    /// What was asked, in short.
+    /// A summary of each write request.
     calls: Vec<String>,
-    /// How often the services were asked for.
+    /// Number of service list reads.
     comparisons: usize,
-    /// What every call answers instead.
+    /// If set, every call fails with this error.
     refusal: Option<Error>,
 }
 
@@ -149,9 +149,9 @@ async fn sync(local: &LocalState, catalog: &FakeCatalog) -> Result<(), SyncError
 async fn a_service_goes_to_the_catalog_in_one_request_with_its_checks() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&["v1"]), "", false);
-    local.add_check(check("c1", "w1"), "", false).expect("the service is there");
-    local.add_check(check("c2", "w1"), "", false).expect("the service is there");
-    local.add_check(check("own-token", "w1"), "secret", false).expect("the service is there");
+    local.add_check(check("c1", "w1"), "", false).expect("service exists");
+    local.add_check(check("c2", "w1"), "", false).expect("service exists");
+    local.add_check(check("own-token", "w1"), "secret", false).expect("service exists");
     local.push(&catalog).await.expect("accepted");
     assert_eq!(
         catalog.take_calls(),
@@ -176,11 +176,11 @@ async fn what_only_the_catalog_knows_is_removed_from_it_except_what_leaders_put_
     let (local, catalog) = (local(), FakeCatalog::default());
     {
         let mut rows = catalog.rows.lock();
-        for id in ["consul", "stranger"] {
+        for id in ["consul", "unknown"] {
             let service = NodeService { id: id.into(), service: id.into(), ..NodeService::default() };
             rows.services.insert(id.into(), Arc::new(service));
         }
-        for (id, service) in [("serfHealth", ""), ("strange-check", ""), ("stranger-check", "stranger")] {
+        for (id, service) in [("serfHealth", ""), ("unknown-node-check", ""), ("unknown-check", "unknown")] {
             rows.checks.insert(id.into(), Arc::new(check(id, service)));
         }
     }
@@ -196,12 +196,12 @@ async fn what_only_the_catalog_knows_is_removed_from_it_except_what_leaders_put_
 async fn what_is_removed_here_is_removed_there() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
-    local.add_check(check("c1", "w1"), "", false).expect("the service is there");
+    local.add_check(check("c1", "w1"), "", false).expect("service exists");
     local.add_check(check("node-check", ""), "", false).expect("no service needed");
     sync(&local, &catalog).await.expect("accepted");
     catalog.take_calls();
-    local.remove_service("w1").expect("it is there");
-    local.remove_check("node-check").expect("it is there");
+    local.remove_service("w1").expect("exists");
+    local.remove_check("node-check").expect("exists");
     assert!(local.services().is_empty() && local.checks().is_empty());
     local.push(&catalog).await.expect("accepted");
     assert_eq!(catalog.take_calls(), ["deregister w1", "deregister node-check"], "checks go with their service");
@@ -243,7 +243,7 @@ async fn addresses_given_by_servers_are_adopted() {
     catalog.take_calls();
     sync(&local, &catalog).await.expect("accepted");
     assert_eq!(catalog.take_calls(), [""; 0]);
-    let adopted = local.service("w1").expect("there").tagged_addresses.clone().expect("some");
+    let adopted = local.service("w1").expect("exists").tagged_addresses.clone().expect("some");
     assert_eq!(adopted.get("consul-virtual"), Some(&virtual_ip));
 }
 
@@ -255,23 +255,23 @@ async fn a_new_status_is_pushed_at_once_and_a_new_output_later() {
     catalog.take_calls();
     let now = Instant::now();
     local.update_check("c", CheckStatus::Critical, "down", now);
-    assert!(local.is_dirty(), "the first result says why a new check fails");
+    assert!(local.is_dirty(), "the first result syncs immediately");
     local.push(&catalog).await.expect("accepted");
     assert_eq!(catalog.rows.lock().checks["c"].output, "down");
     catalog.take_calls();
     local.update_check("c", CheckStatus::Critical, "still down", now);
-    assert!(!local.is_dirty(), "an output alone waits");
-    assert_eq!(local.check("c").expect("there").output, "still down", "but it is known here");
+    assert!(!local.is_dirty(), "an output-only change is deferred");
+    assert_eq!(local.check("c").expect("exists").output, "still down", "local state is current");
     let due = local.release_deferred(now).expect("armed");
     assert!((Duration::from_secs(150)..=Duration::from_secs(450)).contains(&(due - now)), "{:?}", due - now);
     sync(&local, &catalog).await.expect("accepted");
-    assert_eq!(catalog.take_calls(), [""; 0], "a full sync does not mind the output");
+    assert_eq!(catalog.take_calls(), [""; 0], "a full sync ignores deferred output");
     assert_eq!(local.release_deferred(due), None);
     assert!(local.is_dirty());
     local.push(&catalog).await.expect("accepted");
     assert_eq!(catalog.rows.lock().checks["c"].output, "still down");
     local.update_check("c", CheckStatus::Passing, "up", now);
-    assert!(local.is_dirty(), "a status does not wait");
+    assert!(local.is_dirty(), "a status change is not deferred");
 }
 
 #[tokio::test]
@@ -281,7 +281,7 @@ async fn outputs_can_be_discarded() {
     let local = LocalState::new(settings);
     local.add_check(HealthCheck { output: "secret".into(), ..check("c", "") }, "", false).expect("added");
     local.update_check("c", CheckStatus::Passing, "more secrets", Instant::now());
-    let check = local.check("c").expect("there");
+    let check = local.check("c").expect("exists");
     assert_eq!((check.status.as_str(), check.output.as_str()), ("passing", ""));
 }
 
@@ -290,7 +290,7 @@ async fn a_refusal_by_acls_is_not_repeated_until_the_next_full_sync() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
     catalog.refuse("rpc error making call: Permission denied: token lacks permission");
-    local.push(&catalog).await.expect("a refusal is no failure");
+    local.push(&catalog).await.expect("an ACL denial is not a sync error");
     assert!(!local.is_dirty());
     catalog.rows.lock().refusal = None;
     sync(&local, &catalog).await.expect("accepted");
@@ -334,12 +334,12 @@ fn critical_time_counts_from_the_first_critical_result() {
 fn registering_the_same_again_changes_nothing() {
     let local = local();
     local.add_service(web(&["a"]), "", false);
-    let before = content_hash(&local.service("w1").expect("there"));
+    let before = content_hash(&local.service("w1").expect("exists"));
     local.add_service(NodeService { modify_index: 7, ..web(&["a"]) }, "", false);
-    assert_eq!(content_hash(&local.service("w1").expect("there")), before);
+    assert_eq!(content_hash(&local.service("w1").expect("exists")), before);
     assert_eq!(before.len(), 16);
     local.add_service(web(&["b"]), "", false);
-    assert_ne!(content_hash(&local.service("w1").expect("there")), before);
+    assert_ne!(content_hash(&local.service("w1").expect("exists")), before);
 }
 
 fn syncer(local: &Arc<LocalState>, catalog: &Arc<FakeCatalog>) -> (watch::Sender<u64>, AntiEntropy) {
@@ -359,7 +359,7 @@ async fn changes_are_pushed_as_they_come() {
     local.add_service(web(&[]), "", false);
     catalog.until(|rows| rows.services.contains_key("w1")).await;
     let pause = local.pause();
-    local.remove_service("w1").expect("it is there");
+    local.remove_service("w1").expect("exists");
     assert!(local.is_paused());
     drop(pause);
     catalog.until(|rows| rows.services.is_empty()).await;
@@ -371,7 +371,7 @@ async fn an_agent_that_leaves_says_nothing_to_the_catalog_any_more() {
     let (local, catalog) = (local(), FakeCatalog::default());
     local.add_service(web(&[]), "", false);
     local.fall_silent().await;
-    local.push(&catalog).await.expect("nothing to say");
+    local.push(&catalog).await.expect("sync is skipped");
     assert!(catalog.rows.lock().node.is_none() && local.is_dirty());
     local.speak_again();
     local.push(&catalog).await.expect("accepted");
