@@ -1,33 +1,34 @@
-//! Binding rules: what a login gets for an identity (`spec/acl-and-tls.md` 10.5).
+//! Binding rules, which map a login identity to roles, policies and identities
+//! (`spec/acl-and-tls.md` 10.5).
 
 use super::{Identity, interpolate};
 use tribune_types::acl::{
     BindingRule, TemplateVariables, TemplatedPolicy, is_identity_name, is_role_name, policy_name_error,
 };
 
-/// What all matching rules give together; names of roles and policies may be unknown.
+/// The combined result of all matching rules. The named roles and policies may not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bindings {
-    /// Services.
+    /// Service identity names.
     pub services: Vec<String>,
-    /// Nodes.
+    /// Node identity names.
     pub nodes: Vec<String>,
-    /// Roles, by name.
+    /// Role names.
     pub roles: Vec<String>,
-    /// Policies, by name.
+    /// Policy names.
     pub policies: Vec<String>,
-    /// Templates with their variables; the id is still empty.
+    /// Templated policies with their variables. The template ID is not yet set.
     pub templates: Vec<TemplatedPolicy>,
 }
 
 impl Bindings {
-    /// Nothing was bound.
+    /// Returns whether nothing was bound.
     pub fn is_empty(&self) -> bool {
         self == &Bindings::default()
     }
 }
 
-/// Whether the text that a rule gives for its kind can be stored.
+/// Returns whether `name` is valid for the bind type, or `None` if the bind type is unknown.
 fn is_valid_name(bind_type: &str, name: &str) -> Option<bool> {
     Some(match bind_type {
         "service" | "node" => is_identity_name(name),
@@ -38,11 +39,11 @@ fn is_valid_name(bind_type: &str, name: &str) -> Option<bool> {
     })
 }
 
-/// Checks a rule before it is stored, against an identity with empty values. `check_template` looks at a template's name
-/// and whether its variables fit.
+/// Validates a rule before it is stored, using an identity with empty values. `check_template`
+/// validates a templated policy's name and variables.
 ///
 /// # Errors
-/// What is wrong, in the words behind `Invalid Binding Rule: `.
+/// Returns Consul's `Invalid Binding Rule` message if the rule is invalid.
 pub fn check(
     rule: &BindingRule,
     blank: &Identity,
@@ -65,7 +66,8 @@ pub fn check(
     if is_valid_name(&rule.bind_type, "x").is_none() {
         return wrong(format!("invalid Binding Rule: unknown BindType {:?}", rule.bind_type));
     }
-    // Every place is filled with a name that is valid anywhere, so that only the rule's own text is looked at.
+    // Substitute a value that is valid in any name, so that only the rule's literal text is
+    // checked.
     let sample = blank.variables.keys().map(|name| (name.clone(), "fake".to_owned())).collect();
     if rule.bind_type == "templated-policy" {
         let variable = rule.bind_vars.as_ref().map(|variables| interpolate(&variables.name, &sample)).transpose();
@@ -81,10 +83,10 @@ pub fn check(
     }
 }
 
-/// What the rules give to an identity. A rule whose selector fails does not match.
+/// Applies the rules to an identity. A rule whose selector fails to evaluate does not match.
 ///
 /// # Errors
-/// A name that the rule makes cannot be stored.
+/// Returns an error if a bind name cannot be interpolated or is invalid.
 pub fn evaluate<'a>(rules: impl Iterator<Item = &'a BindingRule>, identity: &Identity) -> Result<Bindings, String> {
     let mut bindings = Bindings::default();
     for rule in rules.filter(|rule| identity.fields.matches(&rule.selector) == Ok(true)) {

@@ -1,4 +1,4 @@
-//! Requests to other systems: bounded in time and size, with the trust that the configuration gives.
+//! HTTP client for identity providers, with timeouts, a response size limit and configurable CAs.
 
 use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
@@ -7,16 +7,16 @@ use rustls::{ClientConfig, RootCertStore};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// How long an answer may take, from the connection to its last byte, unless something else is said.
+/// Default timeout for a whole request, from connecting to the last byte of the response.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Largest answer, bytes.
+/// Maximum size of a response body.
 pub const LARGEST: usize = 1 << 20;
 
-/// The certificates of a PEM text.
+/// Parses PEM certificates into a root store.
 ///
 /// # Errors
-/// There is none, or one cannot be read.
+/// Returns an error if there are no certificates or one is malformed.
 pub(super) fn roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
@@ -24,22 +24,22 @@ pub(super) fn roots(pem: &str) -> Result<RootCertStore, String> {
     match (added, ignored) {
         (0, 0) => Err("no CERTIFICATE block in the PEM text".to_owned()),
         (_, 0) => Ok(roots),
-        _ => Err("a certificate of the PEM text cannot be parsed".to_owned()),
+        _ => Err("failed to parse a certificate in the PEM data".to_owned()),
     }
 }
 
-/// A client for one system. Without certificates of its own it trusts those of the machine.
+/// Builds a client that trusts `ca_pem`, or the system roots if it is empty.
 ///
 /// # Errors
-/// The certificates cannot be read.
+/// Returns an error if the certificates cannot be parsed.
 pub(super) fn client(ca_pem: &str) -> Result<reqwest::Client, String> {
     client_within(ca_pem, PATIENCE, PATIENCE)
 }
 
-/// [`client`] whose connections and answers may take this long.
+/// Builds a [`client`] with the given connect and request timeouts.
 ///
 /// # Errors
-/// As [`client`].
+/// Returns an error if the certificates cannot be parsed.
 pub(super) fn client_within(ca_pem: &str, connect: Duration, patience: Duration) -> Result<reqwest::Client, String> {
     let roots = if ca_pem.is_empty() {
         let mut roots = RootCertStore::empty();
@@ -62,36 +62,36 @@ pub(super) fn client_within(ca_pem: &str, connect: Duration, patience: Duration)
         .map_err(|error| error.to_string())
 }
 
-/// Sends a request; gives status and body.
+/// Sends a request and returns the status and body.
 ///
 /// # Errors
-/// There was no answer, or it was too large.
+/// Returns an error if the request fails or the response is too large.
 pub(super) async fn send(request: reqwest::RequestBuilder) -> Result<(u16, Vec<u8>), String> {
     let mut answer = request.send().await.map_err(|error| reason(&error))?;
     let status = answer.status().as_u16();
     let mut body = Vec::new();
     while let Some(piece) = answer.chunk().await.map_err(|error| reason(&error))? {
         if body.len() + piece.len() > LARGEST {
-            return Err(format!("the answer is larger than {LARGEST} bytes"));
+            return Err(format!("the response is larger than {LARGEST} bytes"));
         }
         body.extend_from_slice(&piece);
     }
     Ok((status, body))
 }
 
-/// Who trusts the machine's authorities shares connections.
+/// Shared client that trusts the system roots.
 static TRUSTING: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| client(""));
 
-/// Fetches what is at an address, with these headers; gives status and body. Redirects are answers.
+/// Sends a GET request and returns the status and body. Redirects are not followed.
 ///
 /// # Errors
-/// There was no answer, or it was too large.
+/// Returns an error if the request fails or the response is too large.
 pub async fn get(url: &str, headers: &[(String, String)]) -> Result<(u16, Vec<u8>), String> {
     let client = TRUSTING.as_ref().map_err(Clone::clone)?;
     send(headers.iter().fold(client.get(url), |request, (name, value)| request.header(name, value))).await
 }
 
-/// An error with its causes; the URL is told by the outermost one.
+/// Formats an error with its chain of causes. The outermost error includes the URL.
 fn reason(error: &reqwest::Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
@@ -109,12 +109,12 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// An authority, and a certificate of it for the loopback address.
+    /// Generates a CA and a leaf certificate for the loopback address.
     fn certificates() -> (String, CertificateDer<'static>, PrivateKeyDer<'static>) {
         let ca_key = rcgen::KeyPair::generate().expect("a key");
         let mut params = rcgen::CertificateParams::new(Vec::new()).expect("parameters");
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let ca = params.self_signed(&ca_key).expect("an authority").pem();
+        let ca = params.self_signed(&ca_key).expect("a CA").pem();
         let issuer = rcgen::Issuer::new(params, ca_key);
         let key = rcgen::KeyPair::generate().expect("a key");
         let leaf = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("parameters");
@@ -123,7 +123,7 @@ mod tests {
         (ca, leaf.der().clone(), key)
     }
 
-    /// Answers every connection with a head and as many bytes as asked for, over TLS.
+    /// Starts a TLS server that responds with `head` followed by `bytes` bytes.
     async fn serve(
         certificate: CertificateDer<'static>,
         key: PrivateKeyDer<'static>,
@@ -157,7 +157,7 @@ mod tests {
         let url = serve(certificate, key, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n".into(), 1).await;
         let ask = async |ca: &str| send(client(ca).expect("a client").get(&url)).await;
         assert_eq!(ask(&ca).await, Ok((200, b"x".to_vec())));
-        let error = ask(&certificates().0).await.expect_err("another authority");
+        let error = ask(&certificates().0).await.expect_err("untrusted CA");
         assert!(error.contains("invalid peer certificate"), "{error}");
     }
 
@@ -166,7 +166,7 @@ mod tests {
         let (ca, certificate, key) = certificates();
         let big = serve(certificate, key, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".into(), LARGEST + 1).await;
         let error = send(client(&ca).expect("a client").get(big)).await.expect_err("too large");
-        assert_eq!(error, format!("the answer is larger than {LARGEST} bytes"));
+        assert_eq!(error, format!("the response is larger than {LARGEST} bytes"));
         let (ca, certificate, key) = certificates();
         let head = "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n".to_owned();
         let moved = serve(certificate, key, head, 0).await;

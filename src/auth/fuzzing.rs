@@ -1,9 +1,10 @@
-//! What other systems answer, for `tribune_fuzzing`.
+//! Fuzz entry points for provider responses, used by `tribune_fuzzing`.
 
 use super::fetch::LARGEST;
 use super::{aws, kubernetes};
 
-/// Reads an answer of a Kubernetes API server or of AWS, whichever the name says. Larger ones never get that far.
+/// Parses a Kubernetes or AWS response, as selected by `system`. Skips bodies over the client's
+/// size limit.
 pub fn answer(system: &str, body: &[u8]) {
     match system {
         _ if body.len() > LARGEST => {}

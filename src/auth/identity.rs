@@ -1,25 +1,25 @@
-//! What is known of a caller: fields for selectors and variables for names.
+//! The identity of an authenticated caller: fields for selectors and variables for bind names.
 
 use std::collections::BTreeMap;
 use tribune_filter::{Field, Filter, Filterable, Typed, kind_of};
 
-/// A caller as another system knows it.
+/// A caller's identity, as verified by an auth method.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Identity {
-    /// What selectors see.
+    /// Fields available to binding rule selectors.
     pub fields: Fields,
-    /// What `${...}` stands for, by name.
+    /// Values for `${...}` interpolation, by name.
     pub variables: BTreeMap<String, String>,
 }
 
 /// The fields of an identity, by type of the auth method.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fields {
-    /// Of a JSON web token.
+    /// Claims of a JWT.
     Jwt(JwtFields),
-    /// Of a Kubernetes service account.
+    /// A Kubernetes service account.
     Kubernetes(KubernetesFields),
-    /// Of an AWS principal.
+    /// An AWS IAM principal.
     Aws(AwsFields),
 }
 
@@ -32,21 +32,21 @@ pub struct JwtFields {
     pub list: BTreeMap<String, Vec<String>>,
 }
 
-/// A service account.
+/// Selector fields of the Kubernetes auth method.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KubernetesFields {
     /// `serviceaccount`.
     pub service_account: ServiceAccount,
 }
 
-/// What is known of a service account.
+/// A Kubernetes service account.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ServiceAccount {
-    /// Namespace.
+    /// The account's namespace.
     pub namespace: String,
-    /// Name, or the one that its annotation gives.
+    /// The account's name, or the override from its service-name annotation.
     pub name: String,
-    /// Id.
+    /// The account's UID.
     pub uid: String,
 }
 
@@ -57,11 +57,11 @@ pub struct AwsFields {
     pub entity_name: String,
     /// Unique id of the role or user.
     pub entity_id: String,
-    /// Account.
+    /// AWS account ID.
     pub account_id: String,
-    /// Path; only with entity details.
+    /// IAM path. Set only with `EnableIAMEntityDetails`.
     pub entity_path: String,
-    /// Tags that the method asks for; only with entity details.
+    /// The tags listed in `IAMEntityTags`. Set only with `EnableIAMEntityDetails`.
     pub entity_tags: BTreeMap<String, String>,
 }
 
@@ -103,10 +103,10 @@ filterable! {
 }
 
 impl Fields {
-    /// Whether an expression holds; the empty one always does.
+    /// Returns whether the selector matches. An empty selector always matches.
     ///
     /// # Errors
-    /// What is wrong with the expression.
+    /// Returns an error if the selector is invalid.
     pub fn matches(&self, selector: &str) -> Result<bool, String> {
         match self {
             Fields::Jwt(row) => matches(row, selector),

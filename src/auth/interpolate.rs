@@ -1,11 +1,11 @@
-//! `${...}` in the names of binding rules.
+//! Interpolation of `${...}` in the bind names of binding rules.
 
 use std::collections::BTreeMap;
 
-/// Fills the places of a text; values come out in lower case. `$${` stands for `${`.
+/// Replaces each `${name}` with the variable's lowercased value. `$${` is an escaped `${`.
 ///
 /// # Errors
-/// A place that does not end, or that names no variable.
+/// Returns an error if a placeholder is unterminated or refers to an unknown variable.
 pub fn interpolate(text: &str, variables: &BTreeMap<String, String>) -> Result<String, String> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;

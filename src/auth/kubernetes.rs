@@ -1,4 +1,5 @@
-//! Kubernetes service accounts: the API server reviews the caller's token (`spec/acl-and-tls.md` 10.2).
+//! The Kubernetes auth method, which validates service account tokens with the TokenReview API
+//! (`spec/acl-and-tls.md` 10.2).
 
 use super::identity::{KubernetesFields, ServiceAccount};
 use super::settings::Settings;
@@ -7,17 +8,17 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Annotation of a service account that gives another name.
+/// Service account annotation that overrides its name.
 const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
 
-/// Asks one API server.
+/// Validates tokens against one Kubernetes API server.
 pub struct Validator {
     http: reqwest::Client,
     host: String,
     own_token: String,
 }
 
-/// The answer to a review.
+/// A TokenReview response.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Review {
@@ -52,7 +53,7 @@ struct Metadata {
 }
 
 impl Review {
-    /// The user behind the token that was reviewed.
+    /// Returns the authenticated user.
     fn user(self) -> Result<User, String> {
         match self.status {
             ReviewStatus { error, .. } if !error.is_empty() => Err(error),
@@ -63,7 +64,7 @@ impl Review {
 }
 
 impl User {
-    /// Namespace and name of the service account that it is.
+    /// Returns the namespace and name of the service account.
     fn service_account(&self) -> Result<(&str, &str), String> {
         let parts: Vec<&str> = self.username.split(':').collect();
         let &[system, kind, namespace, name] = parts.as_slice() else {
@@ -77,13 +78,13 @@ impl User {
 }
 
 impl Account {
-    /// The other name that it gives itself.
+    /// Returns the name from the service-name annotation, if set.
     fn annotated_name(self) -> Option<String> {
         self.metadata.annotations.unwrap_or_default().remove(NAME_ANNOTATION).filter(|name| !name.is_empty())
     }
 }
 
-/// A refusal of the API server.
+/// An error response from the API server.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Refusal {
@@ -91,10 +92,10 @@ struct Refusal {
 }
 
 impl Validator {
-    /// From the configuration of an auth method.
+    /// Creates a validator from an auth method's configuration.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the configuration is invalid.
     pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
         let mut settings = Settings::new(config);
         let host = settings.text("Host")?;
@@ -116,10 +117,10 @@ impl Validator {
         Ok(Validator { http, host: host.trim_end_matches('/').to_owned(), own_token })
     }
 
-    /// The identity of a service account's token.
+    /// Validates a service account token and returns its identity.
     ///
     /// # Errors
-    /// Why it is not accepted.
+    /// Returns an error if the token is malformed or rejected, or an API request fails.
     pub async fn validate(&self, token: &str) -> Result<Identity, String> {
         jwt::is_token(token).map_err(|why| format!("failed to parse and validate JWT: {why}"))?;
         let user = self.review(token).await.map_err(|why| format!("lookup failed: {why}"))?;
@@ -147,37 +148,37 @@ impl Validator {
         Ok(self.ask::<Account>(self.http.get(url)).await?.annotated_name())
     }
 
-    /// Asks the API server with our own token.
+    /// Sends a request to the API server, authenticated with `ServiceAccountJWT`.
     async fn ask<T: for<'de> Deserialize<'de>>(&self, request: reqwest::RequestBuilder) -> Result<T, String> {
         let (status, body) = fetch::send(request.bearer_auth(&self.own_token)).await?;
         read(status, &body)
     }
 }
 
-/// Reads an answer of the API server.
+/// Decodes an API server response.
 fn read<T: for<'de> Deserialize<'de>>(status: u16, body: &[u8]) -> Result<T, String> {
     if !(200..300).contains(&status) {
         let refusal: Refusal = serde_json::from_slice(body).unwrap_or_default();
         let text = if refusal.message.is_empty() { "no message".to_owned() } else { refusal.message };
-        return Err(format!("the API server answered {status}: {text}"));
+        return Err(format!("the API server returned {status}: {text}"));
     }
-    serde_json::from_slice(body).map_err(|error| format!("the API server's answer cannot be read: {error}"))
+    serde_json::from_slice(body).map_err(|error| format!("failed to decode the API server's response: {error}"))
 }
 
-/// Reads an answer as a review, as an account and as a refusal, for `tribune_fuzzing`.
+/// Fuzz target: decodes `body` as a TokenReview, a service account and an error.
 pub(super) fn fuzz(body: &[u8]) {
     if let Ok(user) = read::<Review>(201, body).and_then(Review::user) {
         let _ = user.service_account();
     }
     let _ = read::<Account>(200, body).map(Account::annotated_name);
-    assert!(read::<Account>(403, body).is_err(), "a refusal is no account");
+    assert!(read::<Account>(403, body).is_err(), "an error response must not decode as an account");
 }
 
-/// What a segment of a path must not contain.
+/// Characters to percent-encode in a path segment.
 const PATH_SEGMENT: &percent_encoding::AsciiSet =
     &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
-/// The fields of any service account, with empty values.
+/// Returns a service account identity with empty values.
 pub fn blank() -> Identity {
     identity(ServiceAccount::default())
 }
@@ -199,7 +200,7 @@ mod tests {
     const JWT: &str = "eyJhbGciOiJSUzI1NiJ9.e30.c2ln";
 
     fn refused(config: Value) -> String {
-        Validator::new(&serde_json::from_value(config).expect("an object")).err().expect("refused")
+        Validator::new(&serde_json::from_value(config).expect("an object")).err().expect("an error")
     }
 
     #[test]

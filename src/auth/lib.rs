@@ -1,6 +1,8 @@
-//! Who somebody is in another system: JSON web tokens, Kubernetes service accounts, AWS principals
-//! (`spec/acl-and-tls.md` 10). A [`Validator`] turns a credential into an [`Identity`]; binding rules select on its fields
-//! and fill names from its variables. This room knows nothing of tokens, policies or the state.
+//! ACL auth methods: JWT, Kubernetes service accounts and AWS IAM (`spec/acl-and-tls.md` 10).
+//!
+//! A [`Validator`] turns a login credential into an [`Identity`]. The rules in [`binding`] select
+//! on the identity's [`Fields`] and [`interpolate()`] its variables into bind names. This crate
+//! does not depend on ACL token storage or the state store.
 
 pub mod aws;
 pub mod binding;
@@ -20,13 +22,13 @@ use futures::future::BoxFuture;
 use tribune_types::acl::AuthMethod;
 use tribune_types::{Error, Result};
 
-/// Longest credential that is looked at, bytes.
+/// Maximum credential size in bytes.
 pub const MAX_CREDENTIAL: usize = 128 << 10;
 
 /// Types of auth methods.
 pub const KINDS: [&str; 3] = ["aws-iam", "jwt", "kubernetes"];
 
-/// Checks the credentials of one auth method.
+/// Validates credentials for one auth method.
 pub enum Validator {
     /// `jwt`.
     Jwt(Box<jwt::Validator>),
@@ -37,10 +39,10 @@ pub enum Validator {
 }
 
 impl Validator {
-    /// The validator of an auth method, whose configuration is checked.
+    /// Creates the validator for an auth method.
     ///
     /// # Errors
-    /// An unknown type, or what is wrong with the configuration.
+    /// Returns an error if the type is unknown or the configuration is invalid.
     pub fn new(method: &AuthMethod) -> Result<Validator> {
         let empty = Default::default();
         let config = method.config.as_ref().unwrap_or(&empty);
@@ -53,10 +55,10 @@ impl Validator {
         made.map_err(Error::new)
     }
 
-    /// Looks whether what the configuration points to can be reached; only key sets are asked.
+    /// Checks that a remote JWKS is reachable. Other auth methods are not contacted.
     ///
     /// # Errors
-    /// What kept it from being read.
+    /// Returns an error if the JWKS cannot be fetched or parsed.
     pub fn check_sources(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             match self {
@@ -66,7 +68,7 @@ impl Validator {
         })
     }
 
-    /// What an identity of this method looks like, with empty values: selectors and names are checked against it.
+    /// Returns an identity with empty values, for validating selectors and bind names.
     pub fn blank(&self) -> Identity {
         match self {
             Validator::Jwt(validator) => validator.blank(),
@@ -75,10 +77,10 @@ impl Validator {
         }
     }
 
-    /// The identity behind a credential.
+    /// Validates a credential and returns its identity.
     ///
     /// # Errors
-    /// Why the credential is not accepted.
+    /// Returns an error if the credential is too long or the auth method rejects it.
     pub fn validate<'a>(&'a self, credential: &'a str) -> BoxFuture<'a, Result<Identity>> {
         Box::pin(async move {
             if credential.len() > MAX_CREDENTIAL {
@@ -102,7 +104,7 @@ mod tests {
     fn unknown_types_are_refused_and_the_enterprise_one_is_unknown() {
         for kind in ["oidc", "", "JWT"] {
             let method = AuthMethod { kind: kind.into(), ..AuthMethod::default() };
-            let error = Validator::new(&method).err().expect("refused");
+            let error = Validator::new(&method).err().expect("an error");
             assert_eq!(error.text, "Type should be one of: [aws-iam jwt kubernetes]");
         }
     }

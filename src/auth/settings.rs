@@ -1,20 +1,19 @@
-//! Reads the free-form configuration of an auth method: keys match without case, values are converted where that loses
-//! nothing, unknown keys are an error.
+//! Decodes the free-form configuration of an auth method. Keys are case-insensitive, lossless type
+//! conversions are allowed, and unknown keys are errors.
 
 use serde_json::Value;
 use std::collections::BTreeMap;
 use tribune_types::GoDuration;
 
-/// The configuration, from which known keys are taken one by one.
+/// A configuration from which known keys are consumed one at a time.
 pub(super) struct Settings<'a> {
     left: BTreeMap<String, (&'a str, &'a Value)>,
 }
 
-/// Result of taking a key.
+/// Result of decoding one key.
 type Taken<T> = Result<T, String>;
 
 impl<'a> Settings<'a> {
-    /// All of it.
     pub(super) fn new(config: &'a BTreeMap<String, Value>) -> Settings<'a> {
         let pairs = config.iter().map(|(key, value)| (key.to_ascii_lowercase(), (key.as_str(), value)));
         Settings { left: pairs.collect() }
@@ -45,12 +44,12 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// A text.
+    /// Takes a string.
     pub(super) fn text(&mut self, key: &str) -> Taken<String> {
         self.take(key).map_or(Ok(String::new()), |value| Self::scalar(key, value))
     }
 
-    /// A list of texts; a single one counts as a list.
+    /// Takes a list of strings. A single string becomes a one-element list.
     pub(super) fn texts(&mut self, key: &str) -> Taken<Vec<String>> {
         match self.take(key) {
             None => Ok(Vec::new()),
@@ -60,7 +59,7 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// A map of texts.
+    /// Takes a map of strings.
     pub(super) fn map(&mut self, key: &str) -> Taken<BTreeMap<String, String>> {
         match self.take(key) {
             None => Ok(BTreeMap::new()),
@@ -71,7 +70,7 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// A truth value.
+    /// Takes a boolean.
     pub(super) fn flag(&mut self, key: &str) -> Taken<bool> {
         match self.take(key) {
             None => Ok(false),
@@ -86,7 +85,7 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// A whole number.
+    /// Takes an integer.
     pub(super) fn number(&mut self, key: &str) -> Taken<i64> {
         let Some(value) = self.take(key) else { return Ok(0) };
         let text = Self::scalar(key, value)?;
@@ -94,7 +93,7 @@ impl<'a> Settings<'a> {
         whole.ok_or_else(|| decoding(&format!("cannot parse '{key}' as int: {text:?}")))
     }
 
-    /// A duration: text, or a number of nanoseconds.
+    /// Takes a duration, given as a string or as nanoseconds.
     pub(super) fn duration(&mut self, key: &str) -> Taken<GoDuration> {
         match self.take(key) {
             None => Ok(GoDuration::ZERO),
@@ -105,7 +104,7 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// The key is there and not empty.
+    /// Takes a key and returns whether it had a non-empty value.
     pub(super) fn is_set(&mut self, key: &str) -> bool {
         match self.take(key) {
             None | Some(Value::Bool(false)) => false,
@@ -115,7 +114,7 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// Refuses what was not taken.
+    /// Returns an error if any keys were not consumed.
     pub(super) fn finish(self) -> Taken<()> {
         if self.left.is_empty() {
             return Ok(());

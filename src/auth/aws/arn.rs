@@ -1,6 +1,6 @@
-//! Names of IAM roles, users and sessions (`arn:aws:sts::1234:assumed-role/name/session`).
+//! ARNs of IAM roles, users and sessions, such as `arn:aws:sts::1234:assumed-role/name/session`.
 
-/// A parsed name.
+/// A parsed ARN.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Arn {
     partition: String,
@@ -8,17 +8,17 @@ pub(super) struct Arn {
     account: String,
     /// `role`, `user`, `assumed-role`.
     kind: String,
-    /// What stands between kind and name, without slashes at its ends.
+    /// The path between the kind and the name, without leading or trailing slashes.
     pub(super) path: String,
     /// Name of the role or user.
     pub(super) name: String,
 }
 
 impl Arn {
-    /// Takes a name apart.
+    /// Parses an ARN.
     ///
     /// # Errors
-    /// It is not the name of a role, user or session of a role.
+    /// Returns an error unless it identifies a role, a user or an assumed-role session.
     pub(super) fn parse(text: &str) -> Result<Arn, String> {
         let unrecognized = || format!("unrecognized ARN: {text:?}");
         let parts: Vec<&str> = text.splitn(6, ':').collect();
@@ -45,7 +45,7 @@ impl Arn {
         })
     }
 
-    /// The role or user behind it, without its path: a session stands for its role.
+    /// Returns the ARN of the role or user without its path. A session maps to its role.
     pub(super) fn canonical(&self) -> String {
         let kind = if self.kind == "assumed-role" { "role" } else { &self.kind };
         format!("arn:{}:iam::{}:{kind}/{}", self.partition, self.account, self.name)

@@ -1,5 +1,5 @@
-//! The bearer token: one or two signed requests. They come from the caller, so everything about them is checked before
-//! one is sent.
+//! The AWS IAM bearer token, which holds one or two signed requests. They are untrusted, so they
+//! are fully validated before being sent.
 
 use super::Config;
 use base64::Engine;
@@ -18,7 +18,7 @@ const ENTITY_URL: &str = "x-consul-iam-getentity-url";
 const ENTITY_HEADERS: &str = "x-consul-iam-getentity-headers";
 const ENTITY_BODY: &str = "x-consul-iam-getentity-body";
 
-/// AWS headers that a request may have without being listed in the configuration.
+/// AWS headers that are allowed without being listed in the configuration.
 const ALLOWED: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
@@ -30,10 +30,10 @@ const ALLOWED: [&str; 8] = [
     "x-amz-user-agent",
 ];
 
-/// Most headers of one request.
+/// Maximum number of headers in a request.
 const MAX_HEADERS: usize = 64;
 
-/// What a form may hold: key, value; an empty value stands for any.
+/// The expected key-value pairs of a form body. An empty value matches anything.
 type Form = &'static [(&'static str, &'static str)];
 
 const CALLER_IDENTITY: Form = &[("Action", "GetCallerIdentity"), ("Version", "2011-06-15")];
@@ -42,7 +42,7 @@ const ENTITIES: [Form; 2] = [
     &[("Action", "GetUser"), ("UserName", ""), ("Version", "2010-05-08")],
 ];
 
-/// A checked bearer token.
+/// A validated bearer token.
 pub(super) struct Bearer {
     /// `sts:GetCallerIdentity`.
     pub(super) caller_identity: Signed,
@@ -70,15 +70,15 @@ struct Raw {
 }
 
 impl Bearer {
-    /// Reads and checks a token.
+    /// Parses and validates a bearer token.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the token is malformed or contains a disallowed URL, body or header.
     pub(super) fn parse(token: &str, config: &Config) -> Result<Bearer, String> {
         let raw: Raw = serde_json::from_str(token).map_err(|error| error.to_string())?;
         let decode = |name: &str, text: &str| {
             let bytes = STANDARD.decode(text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            bytes.ok_or_else(|| format!("{name} is not base64 of a text"))
+            bytes.ok_or_else(|| format!("{name} is not base64-encoded UTF-8"))
         };
         if raw.method != "POST" {
             return Err("iam_http_request_method must be POST".to_owned());
@@ -96,10 +96,11 @@ impl Bearer {
 }
 
 impl Signed {
-    /// The request as it is sent: to `endpoint` when that is given, with the host for which it was signed.
+    /// Builds the outgoing request. It goes to `endpoint` if set, and keeps the signed `Host`
+    /// header.
     ///
     /// # Errors
-    /// The endpoint is no URL.
+    /// Returns an error if the endpoint is not a valid URL.
     pub(super) fn request(&self, http: &reqwest::Client, endpoint: &str) -> Result<reqwest::RequestBuilder, String> {
         let target = if endpoint.is_empty() { self.url.clone() } else { self::endpoint(endpoint)? };
         let mut request = http.post(target).headers(self.headers.clone()).body(self.body.clone());
@@ -111,27 +112,27 @@ impl Signed {
     }
 }
 
-/// A URL of a configuration.
+/// Parses an endpoint URL.
 ///
 /// # Errors
-/// It is none for HTTP.
+/// Returns an error unless it is an HTTP or HTTPS URL.
 pub(super) fn endpoint(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).map_err(|error| error.to_string())?;
     match (url.scheme(), url.host_str()) {
         ("http" | "https", Some(_)) => Ok(url),
-        _ => Err(format!("{text:?} is no http or https URL")),
+        _ => Err(format!("{text:?} is not an http or https URL")),
     }
 }
 
-/// The URL of a signed request. Without an endpoint in the configuration it must be AWS's own: whoever answers decides
-/// who the caller is.
+/// Validates the URL of a signed request. Unless the endpoint is overridden, it must be an AWS
+/// host, because the response determines the caller's identity.
 fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, String> {
     let url = endpoint(text)?;
     if !matches!(url.path(), "" | "/") || url.query().is_some() || url.fragment().is_some() {
-        return Err("it must have neither path nor query".to_owned());
+        return Err("URL must not have a path or query".to_owned());
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("it must have no user".to_owned());
+        return Err("URL must not contain credentials".to_owned());
     }
     if overridden {
         return Ok(url);
@@ -146,7 +147,7 @@ fn service_url(text: &str, service: &str, overridden: bool) -> Result<Url, Strin
     if own && url.scheme() == "https" && url.port().is_none() {
         Ok(url)
     } else {
-        Err(format!("{host:?} is not an endpoint of AWS"))
+        Err(format!("{host:?} is not an AWS endpoint"))
     }
 }
 
@@ -164,17 +165,17 @@ fn check_form(body: &str, forms: &[Form]) -> Result<(), String> {
         let (key, value) = pair.split_once('=')?;
         Some((decode_form_part(key)?, decode_form_part(value)?))
     };
-    let pairs: Vec<(String, String)> = body.split('&').map(pair).collect::<Option<_>>().ok_or("it is not a form")?;
+    let pairs: Vec<(String, String)> = body.split('&').map(pair).collect::<Option<_>>().ok_or("body is not form-encoded")?;
     let is = |form: &Form| {
         form.len() == pairs.len()
             && form.iter().all(|(key, wanted)| {
                 pairs.iter().any(|(name, value)| name == key && (value == wanted || wanted.is_empty()))
             })
     };
-    if forms.iter().any(is) { Ok(()) } else { Err("it is not the expected query".to_owned()) }
+    if forms.iter().any(is) { Ok(()) } else { Err("unexpected action or parameters".to_owned()) }
 }
 
-/// Headers as Go writes them (names with lists) or with single values.
+/// Parses JSON headers whose values are lists (as Go encodes them) or single strings.
 fn headers(text: &str) -> Result<HeaderMap, String> {
     let raw: BTreeMap<String, Value> =
         serde_json::from_str(text).map_err(|error| format!("iam_request_headers is invalid: {error}"))?;
@@ -191,7 +192,7 @@ fn headers(text: &str) -> Result<HeaderMap, String> {
             headers.append(name, value);
         }
     }
-    // Length, coding and connection belong to the request that we make.
+    // Our HTTP client sets these headers itself.
     for own in ["host", "content-length", "connection", "transfer-encoding", "accept-encoding", "accept", "expect"] {
         headers.remove(own);
     }
@@ -202,7 +203,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
-/// Only known AWS headers, and the server id where the configuration demands one.
+/// Rejects unknown AWS headers, and checks the server ID header if one is configured.
 fn check_headers(headers: &HeaderMap, config: &Config) -> Result<(), String> {
     for name in headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with("x-amz-")) {
         let listed = config.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name));
@@ -220,7 +221,7 @@ fn check_headers(headers: &HeaderMap, config: &Config) -> Result<(), String> {
     if signed_headers(headers).any(|name| name == SERVER_ID) { Ok(()) } else { Err("header wasn't signed".to_owned()) }
 }
 
-/// Names of the headers that the signature covers.
+/// Returns the names of the headers covered by the signature.
 fn signed_headers(headers: &HeaderMap) -> impl Iterator<Item = String> {
     let authorization = header(headers, "authorization").unwrap_or_default();
     let list =
@@ -228,7 +229,7 @@ fn signed_headers(headers: &HeaderMap) -> impl Iterator<Item = String> {
     list.split(';').map(str::to_ascii_lowercase).collect::<Vec<_>>().into_iter()
 }
 
-/// The request for the role or user; its parts stand in headers that must be signed.
+/// Extracts the `GetRole` or `GetUser` request from its headers, which must all be signed.
 fn entity(headers: &HeaderMap, config: &Config) -> Result<Signed, String> {
     let signed: Vec<String> = signed_headers(headers).collect();
     let part = |name: &str| {

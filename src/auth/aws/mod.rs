@@ -1,5 +1,5 @@
-//! AWS principals: the caller signs a request to STS, the server sends it and so learns who signed
-//! (`spec/acl-and-tls.md` 10.4).
+//! The AWS IAM auth method. The caller signs an STS `GetCallerIdentity` request, and the server
+//! sends it to learn who signed it (`spec/acl-and-tls.md` 10.4).
 
 mod arn;
 mod bearer;
@@ -14,7 +14,7 @@ use responses::{CallerIdentity, Entity};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What callers must be.
+/// Configuration of the auth method.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Config {
     bound_principals: Vec<String>,
@@ -76,7 +76,7 @@ impl Config {
         Ok(())
     }
 
-    /// An ARN is one of the bound ones; a `*` at the end of those stands for anything.
+    /// Returns whether `arn` matches a bound principal. A trailing `*` is a wildcard.
     fn trusts(&self, arn: &str) -> bool {
         self.bound_principals.iter().any(|bound| match bound.strip_suffix('*') {
             Some(prefix) => arn.starts_with(prefix),
@@ -85,31 +85,31 @@ impl Config {
     }
 }
 
-/// Asks STS and IAM.
+/// Validates bearer tokens against STS and IAM.
 pub struct Validator {
     http: reqwest::Client,
     config: Config,
 }
 
 impl Validator {
-    /// From the configuration of an auth method.
+    /// Creates a validator from an auth method's configuration.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the configuration is invalid.
     pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
         Ok(Validator { config: Config::read(config)?, http: fetch::client("")? })
     }
 
-    /// All fields that can occur, with empty values.
+    /// Returns an identity with every possible field set to an empty value.
     pub fn blank(&self) -> Identity {
         let tags = self.config.entity_tags.iter().map(|tag| (tag.clone(), String::new())).collect();
         self.identity(AwsFields { entity_tags: tags, ..AwsFields::default() })
     }
 
-    /// The identity of the one who signed the requests of a bearer token.
+    /// Returns the identity of the principal that signed the bearer token's requests.
     ///
     /// # Errors
-    /// Why it is not accepted.
+    /// Returns an error if the token is invalid, a request fails, or the principal is not trusted.
     pub async fn validate(&self, token: &str) -> Result<Identity, String> {
         let bearer =
             Bearer::parse(token, &self.config).map_err(|why| format!("failed to parse bearer token: {why}"))?;
@@ -119,7 +119,7 @@ impl Validator {
         let arn = Arn::parse(&caller.arn)?;
         let canonical = arn.canonical();
         let fields = if self.config.entity_details {
-            let request = bearer.entity.as_ref().ok_or("the bearer token carries no request for the IAM entity")?;
+            let request = bearer.entity.as_ref().ok_or("the bearer token does not contain an IAM entity request")?;
             let body = self.send(request, &self.config.iam_endpoint, "IAM").await?;
             let entity = Entity::parse(&body).map_err(|why| format!("failed to parse the IAM entity: {why}"))?;
             self.with_entity(&arn, &caller, entity)?
@@ -137,7 +137,8 @@ impl Validator {
         Ok(self.identity(fields))
     }
 
-    /// The entity must be the one that signed, and trusted with its full path.
+    /// Checks that the entity is the signer and that its full ARN is trusted, then returns its
+    /// fields.
     fn with_entity(&self, arn: &Arn, caller: &CallerIdentity, entity: Entity) -> Result<AwsFields, String> {
         let described = Arn::parse(&entity.arn)?;
         if described.canonical() != arn.canonical() || entity.id != caller.entity_id() {
@@ -170,7 +171,8 @@ impl Validator {
         Identity { fields: Fields::Aws(fields), variables }
     }
 
-    /// Sends a signed request, to another place when the configuration says so; tries again while the service is away.
+    /// Sends a signed request, to `endpoint` if set. Retries on connection errors and 5xx
+    /// responses.
     async fn send(&self, signed: &Signed, endpoint: &str, service: &str) -> Result<Vec<u8>, String> {
         let attempts = 1 + self.config.max_retries.clamp(0, 10);
         let mut failure = String::new();
@@ -186,7 +188,7 @@ impl Validator {
     }
 }
 
-/// Reads an answer of STS or IAM, or the bearer token of a caller, for `tribune_fuzzing`.
+/// Fuzz target: parses `data` as an STS response, an IAM response and a bearer token.
 pub(super) fn fuzz(data: &[u8]) {
     if let Ok(caller) = CallerIdentity::parse(data) {
         let _ = Arn::parse(&caller.arn).map(|arn| arn.canonical());

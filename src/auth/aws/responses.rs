@@ -1,9 +1,9 @@
-//! What STS and IAM answer: XML, of which a few elements are read.
+//! Parsers for the XML responses of STS and IAM.
 
 use roxmltree::{Document, Node};
 use std::collections::BTreeMap;
 
-/// The answer to `sts:GetCallerIdentity`.
+/// The response to `sts:GetCallerIdentity`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CallerIdentity {
     pub(super) arn: String,
@@ -11,7 +11,7 @@ pub(super) struct CallerIdentity {
     pub(super) account: String,
 }
 
-/// The answer to `iam:GetRole` or `iam:GetUser`.
+/// The response to `iam:GetRole` or `iam:GetUser`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entity {
     pub(super) arn: String,
@@ -29,17 +29,17 @@ fn text(node: Node<'_, '_>, name: &str) -> Option<String> {
     Some(child(node, name)?.text().unwrap_or_default().trim().to_owned())
 }
 
-/// A document whose root has this name.
+/// Parses an XML document.
 fn document(bytes: &[u8]) -> Result<Document<'_>, String> {
-    let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8".to_owned())?;
+    let text = std::str::from_utf8(bytes).map_err(|_| "response is not valid UTF-8".to_owned())?;
     Document::parse(text).map_err(|error| error.to_string())
 }
 
 impl CallerIdentity {
-    /// Reads the answer.
+    /// Parses the response.
     ///
     /// # Errors
-    /// It is another document.
+    /// Returns an error unless it is a complete `GetCallerIdentityResponse`.
     pub(super) fn parse(bytes: &[u8]) -> Result<CallerIdentity, String> {
         let document = document(bytes)?;
         let root = document.root_element();
@@ -53,20 +53,20 @@ impl CallerIdentity {
                 account: text(result, "Account")?,
             })
         });
-        found.ok_or_else(|| "it is no GetCallerIdentityResponse".to_owned())
+        found.ok_or_else(|| "expected a GetCallerIdentityResponse".to_owned())
     }
 
-    /// Id of the role or user; that of a session has the session's name behind it.
+    /// Returns the unique ID of the role or user, without any session name suffix.
     pub(super) fn entity_id(&self) -> &str {
         self.user_id.split(':').next().unwrap_or_default()
     }
 }
 
 impl Entity {
-    /// Reads the answer.
+    /// Parses the response.
     ///
     /// # Errors
-    /// It is another document.
+    /// Returns an error unless it is a complete `GetRoleResponse` or `GetUserResponse`.
     pub(super) fn parse(bytes: &[u8]) -> Result<Entity, String> {
         let document = document(bytes)?;
         let root = document.root_element();
@@ -83,7 +83,7 @@ impl Entity {
                 tags: tags.collect(),
             })
         });
-        found.ok_or_else(|| "it is neither a GetRoleResponse nor a GetUserResponse".to_owned())
+        found.ok_or_else(|| "expected a GetRoleResponse or a GetUserResponse".to_owned())
     }
 }
 

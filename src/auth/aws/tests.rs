@@ -1,4 +1,4 @@
-//! Bearer tokens against a small STS.
+//! Tests of bearer tokens against a fake STS.
 
 use super::*;
 use base64::Engine;
@@ -45,7 +45,7 @@ fn configurations_are_checked() {
         ),
         (
             json!({"BoundIAMPrincipalARNs": [ROLE], "STSEndpoint": "ftp://x"}),
-            "STSEndpoint is invalid: \"ftp://x\" is no http or https URL",
+            "STSEndpoint is invalid: \"ftp://x\" is not an http or https URL",
         ),
     ];
     for (value, text) in cases {
@@ -147,7 +147,7 @@ fn the_request_for_the_entity_must_name_the_server_too() {
     }
 }
 
-/// Answers like STS and IAM do: by the action in the body.
+/// Starts a fake STS and IAM server that responds according to the action in the request body.
 async fn fake_aws(role_id: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let base = format!("http://{}", listener.local_addr().expect("an address"));

@@ -1,16 +1,16 @@
-//! The claims of a token: times, audience, and those that are taken over.
+//! JWT claims: validation of times and audience, and claim mappings.
 
 use super::Leeways;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use tribune_types::GoDuration;
 
-/// Life of a token without `exp`, and begin of one without `nbf` and `iat`, seconds.
+/// Default leeway in seconds for deriving a missing `exp` or `nbf`.
 const DEFAULT_LEEWAY: i64 = 150;
-/// How far clocks may differ, seconds.
+/// Default clock skew tolerance in seconds.
 const DEFAULT_SKEW: i64 = 60;
 
-/// When a token is valid, in seconds since 1970; 0 is absent.
+/// A token's time claims as Unix timestamps. 0 means absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Times {
     /// `exp`.
@@ -22,10 +22,10 @@ pub struct Times {
 }
 
 impl Times {
-    /// The times of claims.
+    /// Extracts the time claims.
     ///
     /// # Errors
-    /// One is no number.
+    /// Returns an error if one is not a valid timestamp.
     pub fn of(claims: &Map<String, Value>) -> Result<Times, String> {
         let time = |name: &str| match claims.get(name) {
             None | Some(Value::Null) => Ok(0),
@@ -38,11 +38,11 @@ impl Times {
         Ok(Times { expiry: time("exp")?, not_before: time("nbf")?, issued_at: time("iat")? })
     }
 
-    /// Checks that `now` is a moment at which the token is valid, clocks differing by up to `skew` seconds. A time that is absent says
-    /// nothing.
+    /// Checks the time claims that are present against `now`, allowing `skew` seconds of clock
+    /// skew.
     ///
     /// # Errors
-    /// It is over, not begun, or made in the future.
+    /// Returns an error if the token is expired, not yet valid, or issued in the future.
     pub fn check_given(self, skew: i64, now: i64) -> Result<(), String> {
         let refuse = |why: &str| Err(format!("error validating claims: {why}"));
         if self.not_before != 0 && now + skew < self.not_before {
@@ -57,10 +57,11 @@ impl Times {
         Ok(())
     }
 
-    /// Checks that `now` is a moment at which the token is valid. Times that are absent follow from the others.
+    /// Checks that the token is valid at `now`, deriving missing claims from the others.
     ///
     /// # Errors
-    /// It is over, not begun, or made in the future.
+    /// Returns an error if the token has no time claims, is expired, is not yet valid, or was
+    /// issued in the future.
     pub fn check(mut self, leeways: Leeways, now: i64) -> Result<(), String> {
         if self == Times::default() {
             return Err("no issue time, notBefore, or expiration time encoded in token".to_owned());
@@ -88,10 +89,10 @@ pub(super) fn has_audience(claims: &Map<String, Value>) -> bool {
     claims.get("aud").is_some_and(|audience| audience.as_array().is_none_or(|names| !names.is_empty()))
 }
 
-/// One of the bound audiences must be an audience of the token.
+/// Checks that the token has one of the bound audiences, if any are configured.
 ///
 /// # Errors
-/// None is.
+/// Returns an error if no audience matches.
 pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> Result<(), String> {
     if bound.is_empty() {
         return Ok(());
@@ -105,7 +106,7 @@ pub(super) fn check_audience(claims: &Map<String, Value>, bound: &[String]) -> R
     if found { Ok(()) } else { Err("error validating claims: aud claim does not match any bound audience".to_owned()) }
 }
 
-/// A claim by its name, or by a JSON pointer when it begins with a slash.
+/// Looks up a claim by name, or by JSON pointer if `path` starts with a slash.
 fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     let Some(pointer) = path.strip_prefix('/') else { return claims.get(path) };
     let unescape = |part: &str| part.replace("~1", "/").replace("~0", "~");
@@ -121,7 +122,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     Some(value)
 }
 
-/// A single value as text.
+/// Converts a scalar claim to a string.
 fn text(path: &str, value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
@@ -134,7 +135,7 @@ fn text(path: &str, value: &Value) -> Result<String, String> {
     }
 }
 
-/// Path, mapped name and value of each mapped claim that is present and not null.
+/// Returns the path, mapped name and value of each mapped claim that is present and not null.
 fn present<'a>(
     claims: &'a Map<String, Value>,
     mappings: &'a BTreeMap<String, String>,
@@ -144,10 +145,10 @@ fn present<'a>(
     })
 }
 
-/// The claims that are single values, under their mapped names. Absent and null claims are omitted.
+/// Returns the scalar claims under their mapped names. Absent and null claims are omitted.
 ///
 /// # Errors
-/// One is a list or an object.
+/// Returns an error if a mapped claim is a list or an object.
 pub(super) fn values(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,
@@ -155,10 +156,11 @@ pub(super) fn values(
     present(claims, mappings).map(|(path, name, value)| Ok((name.clone(), text(path, value)?))).collect()
 }
 
-/// The claims that are lists, under their mapped names. Absent and null claims are omitted; a string is a list of one.
+/// Returns the list claims under their mapped names. Absent and null claims are omitted, and a
+/// string becomes a one-element list.
 ///
 /// # Errors
-/// One is something else.
+/// Returns an error if a mapped claim is neither a string nor a list of scalars.
 pub(super) fn lists(
     claims: &Map<String, Value>,
     mappings: &BTreeMap<String, String>,

@@ -1,11 +1,11 @@
-//! Tokens and keys, for `tribune_fuzzing`.
+//! Fuzz entry points for JWTs and keys, used by `tribune_fuzzing`.
 
 use super::claims::{self, Times};
 use super::keys::{self, Key};
 use super::token::Token;
 use super::{JwtConfig, Leeways, sources};
 
-/// Takes apart a token, a key set (JWKS), a key (PEM) or what an OIDC provider tells of itself, whichever the name says.
+/// Parses `data` as a token, a JWKS, a PEM key or an OIDC discovery document.
 pub fn read(what: &str, data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     match what {
@@ -24,7 +24,7 @@ pub fn read(what: &str, data: &[u8]) {
         "keys" => {
             for key in keys::from_set(data).unwrap_or_default() {
                 for algorithm in ["RS256", "ES256", "ES384", "none"] {
-                    assert!(!key.verifies(algorithm, b"signed", b"not a signature"), "a signature that is none");
+                    assert!(!key.verifies(algorithm, b"signed", b"not a signature"), "an invalid signature was accepted");
                 }
             }
         }

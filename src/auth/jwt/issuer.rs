@@ -1,4 +1,5 @@
-//! Tokens of the service mesh: those of an issuer, for whoever looks at their claims itself (`spec/mesh.md` 2.12).
+//! JWT verification for the service mesh. The caller evaluates the returned claims (`spec/mesh.md`
+//! 2.12).
 
 use super::super::fetch;
 use super::claims::{Times, check_audience};
@@ -8,29 +9,29 @@ use super::token::Token;
 use serde_json::{Map, Value};
 use std::time::Duration;
 
-/// Where the keys of an issuer are.
+/// The source of an issuer's JWKS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
-    /// Here: a key set as JSON.
+    /// An inline JWKS in JSON.
     Text(Vec<u8>),
-    /// At a URL.
+    /// A remote JWKS.
     Url {
-        /// The URL.
+        /// The JWKS URL.
         url: String,
-        /// Authorities that its server is checked with, PEM; those of the machine when empty.
+        /// PEM CA certificates for the server. If empty, the system roots are used.
         ca: String,
-        /// How long a connection may take; zero for what is usual.
+        /// Connect timeout. Zero selects the default.
         connect: Duration,
-        /// How long an answer may take; zero for what is usual.
+        /// Request timeout. Zero selects the default.
         patience: Duration,
-        /// How long the keys hold without a look there; zero for what is usual.
+        /// How long fetched keys are cached. Zero selects the default.
         fresh: Duration,
-        /// When it is tried again.
+        /// Retry policy for failed fetches.
         retries: Retries,
     },
 }
 
-/// Somebody whose tokens are believed.
+/// A trusted JWT issuer.
 pub struct Issuer {
     keys: Keys,
     name: String,
@@ -39,11 +40,12 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// An issuer that its tokens must name, unless that is empty, for one of these audiences, unless there are none. `skew` is how
-    /// far clocks may differ. So many good tokens are `remembered`: their signatures are not looked at again as long as the keys stay.
+    /// Creates an issuer. Tokens must have `name` as `iss` and one of `audiences`; either check is
+    /// skipped if empty. `skew` is the clock skew tolerance. Up to `cache_size` verified tokens
+    /// skip signature verification until the keys change.
     ///
     /// # Errors
-    /// The keys cannot be read, or none of them is of use.
+    /// Returns an error if the keys cannot be parsed or none is supported.
     pub fn new(
         keys: &KeySource,
         name: &str,
@@ -67,18 +69,19 @@ impl Issuer {
         Ok(Issuer { keys, name: name.to_owned(), audiences: audiences.to_vec(), skew })
     }
 
-    /// Reads keys that are elsewhere, before anybody needs them.
+    /// Prefetches remote keys.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// Returns an error if the JWKS cannot be fetched or parsed.
     pub async fn refresh(&self) -> Result<(), String> {
         self.keys.refresh().await
     }
 
-    /// What a token says, if it is one of this issuer and good at this moment.
+    /// Verifies a token and returns its claims.
     ///
     /// # Errors
-    /// Why it is not.
+    /// Returns an error if the token is malformed, or its issuer, signature, times or audience are
+    /// invalid.
     pub async fn claims(&self, token: &str) -> Result<Map<String, Value>, String> {
         self.claims_at(token, chrono::Utc::now().timestamp()).await
     }
@@ -86,7 +89,7 @@ impl Issuer {
     pub(super) async fn claims_at(&self, token: &str, now: i64) -> Result<Map<String, Value>, String> {
         let token = Token::parse(token)?;
         let found = token.claims.get("iss").and_then(Value::as_str).unwrap_or_default();
-        // before the signature: a token of somebody else makes nobody look for his keys
+        // Check the issuer first, so that another issuer's token does not trigger a JWKS fetch.
         if !self.name.is_empty() && self.name != found {
             return Err(format!("error validating claims: invalid issuer (iss) claim {found:?}"));
         }

@@ -1,4 +1,4 @@
-//! Public keys and the signatures that they verify (RFC 7518 3.1).
+//! Public keys and JWS signature verification (RFC 7518, section 3.1).
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,7 +9,7 @@ use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-/// Shortest RSA modulus, bytes.
+/// Minimum RSA modulus size.
 const MIN_RSA: usize = 256;
 
 /// An elliptic curve.
@@ -19,16 +19,15 @@ enum Curve {
     P384,
 }
 
-/// The keys that an algorithm works with, and how it verifies.
+/// The key type and verification parameters of an algorithm.
 #[derive(Clone, Copy)]
 enum Verification {
     Rsa(&'static sig::RsaParameters),
     Ecdsa(Curve, &'static sig::EcdsaVerificationAlgorithm),
 }
 
-/// An algorithm, the keys that it works with, and how it verifies. Configurations may name P-521 (ES512) beside others, but no
-/// key verifies with it: the provider of cryptography does not have it, and libraries that have it bring a second set of
-/// curves and hashes for what hardly any identity provider signs with.
+/// The recognized JWS algorithms. ES512 may be configured alongside others but never verifies: ring
+/// lacks P-521, and adding it would mean a second crypto library for a rarely used algorithm.
 const ALGORITHMS: [(&str, Option<Verification>); 9] = [
     ("RS256", Some(Verification::Rsa(&sig::RSA_PKCS1_2048_8192_SHA256))),
     ("RS384", Some(Verification::Rsa(&sig::RSA_PKCS1_2048_8192_SHA384))),
@@ -41,17 +40,17 @@ const ALGORITHMS: [(&str, Option<Verification>); 9] = [
     ("PS512", Some(Verification::Rsa(&sig::RSA_PSS_2048_8192_SHA512))),
 ];
 
-/// Whether a configuration may name this algorithm.
+/// Returns whether the algorithm is allowed in a configuration.
 pub(super) fn is_algorithm(name: &str) -> bool {
     ALGORITHMS.iter().any(|(known, _)| *known == name)
 }
 
-/// Whether there are keys that verify with this algorithm.
+/// Returns whether signatures with this algorithm can be verified.
 pub(super) fn can_verify(name: &str) -> bool {
     ALGORITHMS.iter().any(|(known, how)| *known == name && how.is_some())
 }
 
-/// The numbers of a public key, big endian.
+/// The components of a public key, in big-endian order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Material {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
@@ -59,7 +58,8 @@ enum Material {
 }
 
 impl Material {
-    /// `None` for a short key: it would verify nothing, so it is rejected when it is configured.
+    /// Returns `None` for a key that is too short to verify anything, so it is rejected at
+    /// configuration time.
     fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Material> {
         // ring rejects leading zeros.
         let trimmed = |number: &[u8]| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<u8>>();
@@ -67,7 +67,7 @@ impl Material {
         (modulus.len() >= MIN_RSA).then_some(Material::Rsa { modulus, exponent })
     }
 
-    /// `None` for an unsupported key.
+    /// Extracts the key from an SPKI. Returns `None` if the key type is unsupported.
     fn of(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
         match info.parsed().ok().filter(|_| info.subject_public_key.unused_bits == 0)? {
             PublicKey::RSA(key) => Material::rsa(key.modulus, key.exponent),
@@ -85,16 +85,16 @@ impl Material {
 /// A public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Key {
-    /// Its id in a key set, else empty.
+    /// The JWKS key ID (`kid`), or empty.
     pub(super) id: String,
     material: Material,
 }
 
 impl Key {
-    /// A key from a PEM text: a public key or a certificate.
+    /// Parses a PEM public key or certificate.
     ///
     /// # Errors
-    /// It is neither, or of a kind that is not supported.
+    /// Returns an error if the PEM data is neither, or the key type is unsupported.
     pub(super) fn from_pem(text: &str) -> Result<Key, String> {
         let unsupported =
             || "error parsing public key: the PEM text holds no RSA, P-256 or P-384 public key".to_owned();
@@ -110,7 +110,7 @@ impl Key {
         Ok(Key { id: String::new(), material: info.as_ref().and_then(Material::of).ok_or_else(unsupported)? })
     }
 
-    /// Whether the key made the signature.
+    /// Returns whether `signature` is valid for `signed` under this key.
     pub(super) fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
         let found = ALGORITHMS.iter().find(|(name, _)| *name == algorithm).and_then(|(_, how)| *how);
         match (found, &self.material) {
@@ -125,7 +125,7 @@ impl Key {
     }
 }
 
-/// A key of a key set (RFC 7517 4).
+/// A JSON Web Key (RFC 7517, section 4).
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Jwk {
@@ -145,11 +145,11 @@ struct JwkSet {
     keys: Vec<serde_json::Value>,
 }
 
-/// Most keys of a set that are looked at.
+/// Maximum number of keys read from a JWKS.
 const MOST: usize = 100;
 
 impl Jwk {
-    /// The key, none when it is of another kind or for another use.
+    /// Converts the JWK. Returns `None` if it is unsupported or not a signing key.
     fn key(&self) -> Option<Key> {
         if !matches!(self.usage.as_str(), "" | "sig") {
             return None;
@@ -171,10 +171,10 @@ impl Jwk {
     }
 }
 
-/// The usable keys of a key set.
+/// Parses a JWKS and returns its supported keys.
 ///
 /// # Errors
-/// The text is no key set.
+/// Returns an error if the input is not a JWKS.
 pub(super) fn from_set(text: &[u8]) -> Result<Vec<Key>, String> {
     let set: JwkSet = serde_json::from_slice(text).map_err(|error| format!("failed to decode keys: {error}"))?;
     let keys = set.keys.into_iter().take(MOST).filter_map(|key| serde_json::from_value::<Jwk>(key).ok()?.key());

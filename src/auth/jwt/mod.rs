@@ -1,5 +1,6 @@
-//! JSON web tokens, signed by keys that are configured, or read from a JWKS or OIDC discovery URL
-//! (`spec/acl-and-tls.md` 10.3). `auto_config` checks its intro tokens with the same [`Validator`].
+//! The JWT auth method. Keys come from the configuration, a JWKS URL or OIDC discovery
+//! (`spec/acl-and-tls.md` 10.3). `auto_config` validates its intro tokens with the same
+//! [`Validator`].
 
 mod claims;
 #[doc(hidden)]
@@ -23,16 +24,16 @@ use std::collections::BTreeMap;
 use token::Token;
 use tribune_types::GoDuration;
 
-/// What a token must be like, and which of its claims are taken over.
+/// Token requirements and claim mappings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JwtConfig {
-    /// Public keys, PEM.
+    /// Static PEM public keys.
     pub validation_pub_keys: Vec<String>,
-    /// Where a key set is.
+    /// URL of a JWKS.
     pub jwks_url: String,
     /// CA certificates for [`JwtConfig::jwks_url`], PEM.
     pub jwks_ca_cert: String,
-    /// Where an OIDC provider is.
+    /// Base URL of an OIDC provider.
     pub oidc_discovery_url: String,
     /// CA certificates for [`JwtConfig::oidc_discovery_url`], PEM.
     pub oidc_discovery_ca_cert: String,
@@ -40,36 +41,37 @@ pub struct JwtConfig {
     pub supported_algs: Vec<String>,
     /// One of these must be an audience. If empty, a token must have no audience, except with OIDC discovery.
     pub bound_audiences: Vec<String>,
-    /// The issuer; empty accepts all.
+    /// The required `iss` claim. If empty, any issuer is accepted.
     pub bound_issuer: String,
-    /// Claims and the names of their values.
+    /// Maps scalar claims to `value.<name>` fields.
     pub claim_mappings: BTreeMap<String, String>,
-    /// List claims and the names of their values.
+    /// Maps list claims to `list.<name>` fields.
     pub list_claim_mappings: BTreeMap<String, String>,
-    /// Allowances for clocks and absent times.
+    /// Tolerances for clock skew and missing time claims.
     pub leeways: Leeways,
 }
 
-/// Allowances for clocks and absent times; zero is the default of each, negative is none.
+/// Tolerances for clock skew and missing time claims. Zero selects the default and a negative value
+/// disables the tolerance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leeways {
-    /// Life of a token without `exp`.
+    /// Lifetime of a token without `exp`.
     pub expiration: GoDuration,
-    /// How long before `exp` a token without `nbf` and `iat` began.
+    /// How long before `exp` a token without `nbf` and `iat` becomes valid.
     pub not_before: GoDuration,
-    /// How far clocks may differ.
+    /// Maximum clock skew.
     pub clock_skew: GoDuration,
 }
 
-/// Keys of the type that only the OIDC flow of browsers uses.
+/// Configuration keys that apply only to the OIDC browser flow.
 const OIDC_ONLY: [&str; 6] =
     ["OIDCClientID", "OIDCClientSecret", "OIDCScopes", "OIDCACRValues", "AllowedRedirectURIs", "VerboseOIDCLogging"];
 
 impl JwtConfig {
-    /// From the configuration of an auth method.
+    /// Decodes an auth method's configuration.
     ///
     /// # Errors
-    /// An unknown key or a value that does not fit.
+    /// Returns an error for an unknown key or a value of the wrong type.
     fn read(config: &BTreeMap<String, Value>) -> Result<JwtConfig, String> {
         let mut settings = Settings::new(config);
         let read = JwtConfig {
@@ -119,7 +121,7 @@ impl JwtConfig {
             return Err(format!("Invalid supported algorithm: {bad}"));
         }
         if !self.algorithms().iter().any(|alg| keys::can_verify(alg)) {
-            return Err("JWTSupportedAlgs names ES512 alone, and signatures on P-521 cannot be verified".to_owned());
+            return Err("JWTSupportedAlgs contains only ES512, but P-521 signatures are not supported".to_owned());
         }
         for (mappings, name) in
             [(&self.claim_mappings, "ClaimMappings"), (&self.list_claim_mappings, "ListClaimMappings")]
@@ -138,7 +140,7 @@ impl JwtConfig {
     }
 }
 
-/// Checks tokens.
+/// Validates JWTs and maps their claims to an identity.
 pub struct Validator {
     config: JwtConfig,
     algorithms: Vec<String>,
@@ -146,28 +148,28 @@ pub struct Validator {
 }
 
 impl Validator {
-    /// From the configuration of an auth method.
+    /// Creates a validator from an auth method's configuration.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the configuration is invalid.
     pub fn new(config: &BTreeMap<String, Value>) -> Result<Validator, String> {
         Validator::of(JwtConfig::read(config)?)
     }
 
-    /// From a configuration in its own form.
+    /// Creates a validator from a typed configuration.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the configuration is invalid.
     pub fn of(config: JwtConfig) -> Result<Validator, String> {
         config.check()?;
         let keys = Keys::of(&config)?;
         Ok(Validator { algorithms: config.algorithms(), keys, config })
     }
 
-    /// Reads the key set of a URL once, so that a wrong one shows when it is configured.
+    /// Fetches the remote JWKS once, so that a bad URL is reported at configuration time.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Returns an error if the JWKS cannot be fetched or parsed.
     pub async fn check_sources(&self) -> Result<(), String> {
         self.keys.refresh().await.map_err(|why| match self.config.jwks_url.is_empty() {
             true => format!("error checking OIDCDiscoveryURL: {why}"),
@@ -175,7 +177,7 @@ impl Validator {
         })
     }
 
-    /// All names that can occur, with empty values.
+    /// Returns an identity with every mapped name set to an empty value.
     pub fn blank(&self) -> Identity {
         let empty = |mappings: &BTreeMap<String, String>| mappings.values().cloned().collect::<Vec<_>>();
         let value: BTreeMap<_, _> =
@@ -184,19 +186,16 @@ impl Validator {
         self.identity(value, list)
     }
 
-    /// The identity of a token, at this moment.
+    /// Validates a token and returns its identity.
     ///
     /// # Errors
-    /// Why it is not accepted.
+    /// Returns an error if the token is malformed, or its signature or claims are invalid.
     pub async fn validate(&self, token: &str) -> Result<Identity, String> {
         let now = chrono::Utc::now().timestamp();
         self.validate_at(token, now).await
     }
 
-    /// The identity of a token at a moment, in seconds since 1970.
-    ///
-    /// # Errors
-    /// Why it is not accepted.
+    /// Validates a token as of the Unix timestamp `now`.
     async fn validate_at(&self, token: &str, now: i64) -> Result<Identity, String> {
         let token = Token::parse(token)?;
         if !self.algorithms.contains(&token.algorithm) {

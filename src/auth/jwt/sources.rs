@@ -1,4 +1,4 @@
-//! Where keys come from: the configuration, or a URL whose key set is kept for a while.
+//! Key sources for JWT verification: static keys, or a cached remote JWKS.
 
 use super::super::fetch;
 use super::JwtConfig;
@@ -12,23 +12,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long a key set is used without a look at its source, unless something else is said.
+/// Default time for which a fetched JWKS is cached.
 pub(super) const FRESH: Duration = Duration::from_secs(300);
 
-/// Time between looks for a key that the set does not have.
+/// Minimum interval between fetches, so that unknown key IDs cannot force frequent requests.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Most attempts to read a key set after the first, and most tokens that are remembered, whatever the configuration says.
+/// Hard limits on the configured number of retries and of cached tokens, in that order.
 const MOST: (u32, usize) = (10, 100_000);
 
-/// When reading a key set is tried again.
+/// Exponential backoff policy for JWKS fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retries {
-    /// Attempts after the first.
+    /// Number of retries after the first attempt.
     pub attempts: u32,
-    /// The first pause; each further one is twice as long.
+    /// Delay before the first retry. It doubles after each one.
     pub pause: Duration,
-    /// The longest pause.
+    /// Upper bound for the delay.
     pub longest: Duration,
 }
 
@@ -38,12 +38,12 @@ impl Default for Retries {
     }
 }
 
-/// Some keys, and the tokens that they were found to have signed.
+/// A set of keys with a cache of the tokens they have verified.
 #[derive(Default)]
 pub(super) struct KeySet {
     keys: Vec<Key>,
     good: Mutex<HashSet<[u8; 32]>>,
-    /// How many tokens are remembered.
+    /// Maximum number of cached tokens.
     most: usize,
 }
 
@@ -52,7 +52,8 @@ impl KeySet {
         KeySet { keys, good: Mutex::default(), most: most.min(MOST.1) }
     }
 
-    /// One of the keys made the signature; a token that names its key is held against that one alone.
+    /// Returns whether one of the keys signed the token. A token with a `kid` is not checked
+    /// against keys with a different ID.
     pub(super) fn signed(&self, token: &Token<'_>) -> bool {
         let named = |key: &&Key| token.key_id.is_empty() || key.id.is_empty() || key.id == token.key_id;
         let verifies = |key: &Key| key.verifies(&token.algorithm, token.signed.as_bytes(), &token.signature);
@@ -80,7 +81,7 @@ impl KeySet {
 
 #[cfg(test)]
 impl KeySet {
-    /// How many tokens are remembered.
+    /// Returns the number of cached tokens.
     pub(super) fn remembered(&self) -> usize {
         self.good.lock().len()
     }
@@ -88,40 +89,40 @@ impl KeySet {
 
 /// The keys of a validator.
 pub(super) enum Keys {
-    /// From the configuration.
+    /// Static keys from the configuration.
     Fixed(KeySet),
-    /// From a URL.
+    /// Keys fetched from a URL.
     Remote(Remote),
 }
 
-/// A key set at a URL.
+/// A remote JWKS with its cache.
 pub(super) struct Remote {
     http: reqwest::Client,
     url: String,
-    /// The URL is that of an OIDC provider, which tells where its key set is.
+    /// Whether `url` is an OIDC provider whose discovery document gives the JWKS URL.
     discover: bool,
-    /// How long a key set is used without a look at its source.
+    /// How long a fetched JWKS is cached.
     fresh: Duration,
     retries: Retries,
-    /// How many tokens are remembered.
+    /// Maximum number of cached tokens.
     most: usize,
     kept: ArcSwap<Kept>,
-    /// Held by who reads the key set.
+    /// Held during a fetch, so that only one is in flight.
     turn: tokio::sync::Mutex<()>,
 }
 
-/// What was read last.
+/// The most recently fetched JWKS.
 #[derive(Clone, Default)]
 struct Kept {
     keys: Arc<KeySet>,
-    /// The issuer, when the provider tells one.
+    /// The issuer from the discovery document, if any.
     issuer: Option<String>,
     read: Option<Instant>,
-    /// The last attempt, successful or not.
+    /// Time of the last fetch attempt, successful or not.
     tried: Option<Instant>,
 }
 
-/// What a provider tells about itself (OpenID Connect Discovery 3).
+/// OIDC provider metadata (OpenID Connect Discovery, section 3).
 #[derive(Deserialize)]
 struct Discovery {
     issuer: String,
@@ -129,7 +130,7 @@ struct Discovery {
 }
 
 impl Discovery {
-    /// What the provider at a URL tells.
+    /// Parses a discovery document and checks that its issuer matches `url`.
     fn parse(body: &[u8], url: &str) -> Result<Discovery, String> {
         let found: Discovery =
             serde_json::from_slice(body).map_err(|error| format!("failed to decode provider discovery: {error}"))?;
@@ -143,16 +144,16 @@ impl Discovery {
     }
 }
 
-/// Reads what a provider tells, for `tribune_fuzzing`.
+/// Fuzz target: parses a discovery document.
 pub(super) fn fuzz(body: &[u8]) {
     let _ = Discovery::parse(body, "https://accounts.example.com");
 }
 
 impl Keys {
-    /// The keys of a configuration.
+    /// Creates the key source that a configuration specifies.
     ///
     /// # Errors
-    /// One cannot be read.
+    /// Returns an error if a key or CA certificate cannot be parsed.
     pub(super) fn of(config: &JwtConfig) -> Result<Keys, String> {
         let remote = |url: &str, ca: &str, name: &str, discover| {
             let http = fetch::client(ca).map_err(|why| format!("'{name}' could not be parsed: {why}"))?;
@@ -168,10 +169,10 @@ impl Keys {
         Ok(Keys::Fixed(KeySet::new(keys, 0)))
     }
 
-    /// Reads a remote key set now.
+    /// Fetches a remote JWKS immediately. Does nothing for static keys.
     ///
     /// # Errors
-    /// Why it cannot be read.
+    /// Returns an error if the JWKS cannot be fetched or parsed.
     pub(super) async fn refresh(&self) -> Result<(), String> {
         match self {
             Keys::Fixed(_) => Ok(()),
@@ -182,10 +183,10 @@ impl Keys {
         }
     }
 
-    /// Verifies the signature; gives the issuer that the source demands.
+    /// Verifies the token's signature. Returns the issuer that OIDC discovery requires, if any.
     ///
     /// # Errors
-    /// No key made it, or the keys cannot be read.
+    /// Returns an error if no key matches or the JWKS cannot be fetched.
     pub(super) async fn verify(&self, token: &Token<'_>) -> Result<Option<String>, String> {
         match self {
             Keys::Fixed(keys) => keys
@@ -198,7 +199,8 @@ impl Keys {
 }
 
 impl Remote {
-    /// A key set that nobody has read yet. So many tokens are remembered as `most`.
+    /// Creates a source that has not been fetched yet and caches up to `cache_size` verified
+    /// tokens.
     pub(super) fn new(
         http: reqwest::Client,
         url: &str,
@@ -219,7 +221,7 @@ impl Remote {
         if knows(&kept) && !is_due(&kept) {
             return Ok(kept.issuer.clone());
         }
-        // one reader at a time; who has a key that fits goes on while another reads
+        // Allow one fetch at a time. A caller whose token already verifies does not wait for it.
         let turn = if knows(&kept) { self.turn.try_lock().ok() } else { Some(self.turn.lock().await) };
         let mut read = Ok(());
         if turn.is_some() {
@@ -228,7 +230,7 @@ impl Remote {
                 read = self.read().await;
             }
         }
-        // keys that are old are better than none while their source is away
+        // If the fetch failed, fall back to the stale keys.
         let kept = self.kept.load_full();
         match (knows(&kept), read) {
             (true, _) => Ok(kept.issuer.clone()),
@@ -237,7 +239,7 @@ impl Remote {
         }
     }
 
-    /// Reads the key set. What there was stays when that fails.
+    /// Fetches the JWKS and updates the cache. On failure, the cached keys remain.
     async fn read(&self) -> Result<(), String> {
         let tried = Some(Instant::now());
         self.kept.store(Arc::new(Kept { tried, ..Kept::clone(&self.kept.load()) }));
@@ -247,7 +249,7 @@ impl Remote {
         Ok(())
     }
 
-    /// The keys that are at the source, and the issuer that it names. It is asked again as the configuration says.
+    /// Fetches the keys and the discovered issuer, retrying with exponential backoff.
     async fn fetch(&self) -> Result<(Vec<Key>, Option<String>), String> {
         let Retries { mut pause, longest, attempts } = self.retries;
         let mut left = attempts.min(MOST.0);
@@ -265,7 +267,7 @@ impl Remote {
         Ok((keys::from_set(&self.get(&url).await?)?, issuer))
     }
 
-    /// Where the provider's key set is, and its issuer.
+    /// Returns the JWKS URL and issuer from the provider's discovery document.
     async fn discovered(&self) -> Result<(String, Option<String>), String> {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let found = Discovery::parse(&self.get(&url).await?, &self.url)?;

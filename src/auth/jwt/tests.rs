@@ -1,4 +1,4 @@
-//! Tokens that are signed here and checked as those of a provider.
+//! Tests of JWT validation with locally signed tokens.
 
 use super::keys::Key;
 use super::sources::KeySet;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// A key that signs ES256.
+/// An ES256 signing key.
 struct Signer(EcdsaKeyPair);
 
 impl Signer {
@@ -25,7 +25,7 @@ impl Signer {
     }
 
     fn pem(&self) -> String {
-        // SubjectPublicKeyInfo of a P-256 key: a fixed head and the point.
+        // The SubjectPublicKeyInfo of a P-256 key is a fixed prefix followed by the point.
         const HEAD: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
         let head: Vec<u8> =
             (0..HEAD.len() / 2).map(|at| u8::from_str_radix(&HEAD[at * 2..at * 2 + 2], 16).expect("hex")).collect();
@@ -184,7 +184,7 @@ fn configurations_are_refused_in_the_words_of_the_reference() {
         (json!({"JWTValidationPubKeys": [pem], "JWTSupportedAlgs": ["x"]}), "Invalid supported algorithm: x"),
         (
             json!({"JWTValidationPubKeys": [pem], "JWTSupportedAlgs": ["ES512"]}),
-            "JWTSupportedAlgs names ES512 alone, and signatures on P-521 cannot be verified",
+            "JWTSupportedAlgs contains only ES512, but P-521 signatures are not supported",
         ),
         (
             json!({"JWTValidationPubKeys": [pem], "JWKSCACert": "x"}),
@@ -212,7 +212,7 @@ fn configurations_are_refused_in_the_words_of_the_reference() {
     }
 }
 
-/// Serves answers by path and counts the requests.
+/// Starts an HTTP server that responds by path and counts requests.
 async fn serve(answer: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let base = format!("http://{}", listener.local_addr().expect("an address"));
@@ -252,7 +252,7 @@ async fn a_key_set_is_read_once_and_again_only_now_and_then() {
     for header in [json!({"alg": "ES256", "kid": "new"}), json!({"alg": "ES256", "kid": "k1"})] {
         validator.validate_at(&other.sign(header, &claims), NOW).await.expect_err("an unknown key");
     }
-    assert_eq!(count.load(Ordering::SeqCst), 1, "unknown keys do not make us ask at will");
+    assert_eq!(count.load(Ordering::SeqCst), 1, "unknown keys must not trigger extra fetches");
 }
 
 #[tokio::test]
@@ -292,7 +292,7 @@ async fn tokens_of_an_issuer_are_good_for_their_time_and_their_audience() {
     let signer = Signer::new();
     let set = KeySource::Text(json!({"keys": [signer.jwk("k1")]}).to_string().into_bytes());
     let issuer = Issuer::new(&set, "me", &["a".to_owned()], Duration::from_secs(30), 0).expect("an issuer");
-    // Claims, what is wrong with them.
+    // Claims and the expected error.
     for (claims, wrong) in [
         (json!({"iss": "me", "aud": ["x", "a"], "sub": "bob"}), ""),
         (json!({"iss": "me", "aud": "a", "exp": NOW - 29, "nbf": NOW + 29}), ""),
