@@ -1,4 +1,5 @@
-//! Alias checks: the worst of other checks (`spec/services-and-checks.md` 4.2, alias).
+//! Alias checks, which mirror the worst status of other checks (`spec/services-and-checks.md` 4.2,
+//! alias).
 
 use super::output::cut_note;
 use super::{AliasSource, AliasView, CheckSink, NodeWatches};
@@ -6,32 +7,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_types::CheckStatus;
 
-/// Local state is looked at this often even when it does not announce a change.
+/// How often to re-read local state without a change notification.
 const REFRESH: Duration = Duration::from_secs(60);
 
 /// Maximum length of an aliased check's name in the output of an alias, in bytes.
 const MAX_NAME_BYTES: usize = 256;
 
-/// A check that follows others.
+/// A check that mirrors the health of a service or node.
 pub struct Alias {
-    /// Its own id; it does not follow itself.
+    /// The alias check's own ID, which is excluded from the result.
     pub check_id: Arc<str>,
-    /// Node to look at; empty is this one.
+    /// The node to mirror, or empty for the local node.
     pub node: String,
-    /// Service id to look at; empty follows the node's own checks.
+    /// The service ID to mirror, or empty for the node's checks only.
     pub service_id: String,
-    /// Token of queries.
+    /// The ACL token for catalog queries.
     pub token: String,
     /// Maximum number of bytes copied from the output of an aliased check.
     pub output_max_size: usize,
-    /// Where to look.
+    /// The source of check data.
     pub source: Arc<dyn AliasSource>,
     /// Shared queries of other nodes.
     pub watches: Arc<NodeWatches>,
 }
 
 impl Alias {
-    /// Follows for ever.
+    /// Runs the check until the agent shuts down.
     pub async fn run(self, sink: Arc<dyn CheckSink>) {
         if self.node.is_empty() || self.source.is_local_node(&self.node) {
             self.follow_local(&*sink).await
@@ -47,7 +48,7 @@ impl Alias {
             self.report(&self.source.local(&self.service_id), sink);
             match tokio::time::timeout(REFRESH, changes.changed()).await {
                 Ok(Ok(())) | Err(_) => {}
-                // The agent is going.
+                // The agent is shutting down.
                 Ok(Err(_)) => return,
             }
         }
@@ -72,7 +73,7 @@ impl Alias {
     }
 }
 
-/// The first critical check decides, else a warning one.
+/// Returns the status and output of the first critical check, or else of the first warning one.
 fn judge(
     view: &AliasView,
     own_id: &str,

@@ -1,4 +1,4 @@
-//! Connecting to `host:port`, with the error texts of Go's `net` and `crypto/tls`.
+//! Dials `host:port`, with the error messages of Go's `net` and `crypto/tls` packages.
 
 use super::tls::{self, Alpn, CheckTls};
 use std::io;
@@ -9,10 +9,10 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// How long the preferred address family gets before the other one is tried as well (RFC 6555).
+/// Happy Eyeballs delay before the other address family is also tried (RFC 6555).
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
-/// Host and port of `host:port` or `[v6]:port`; the error is Go's, without `dial tcp: `.
+/// Splits `host:port` or `[v6]:port`. Errors match Go's, without the `dial tcp: ` prefix.
 pub fn split_host_port(address: &str) -> Result<(&str, u16), String> {
     let wrong = |reason: &str| format!("address {address}: {reason}");
     let (host, port) = match address.strip_prefix('[') {
@@ -34,7 +34,7 @@ pub fn split_host_port(address: &str) -> Result<(&str, u16), String> {
     }
 }
 
-/// Go's text of a system error: `connect: connection refused` without the call.
+/// Formats an OS error as Go does, without the syscall name: `connection refused`.
 pub fn errno_text(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(code) => nix::errno::Errno::from_raw(code).desc().to_lowercase(),
@@ -43,7 +43,7 @@ pub fn errno_text(error: &io::Error) -> String {
     }
 }
 
-/// Addresses of a host, in resolver order; an empty host is this machine.
+/// Resolves a host to its addresses in resolver order. An empty host means loopback.
 pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     if host.is_empty() {
         return Ok(vec![SocketAddr::from(([127, 0, 0, 1], port))]);
@@ -55,7 +55,8 @@ pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     if addresses.is_empty() { Err(format!("lookup {host}: no such host")) } else { Ok(addresses) }
 }
 
-/// Connects before the deadline; the error is complete (`dial tcp 127.0.0.1:1: connect: connection refused`).
+/// Connects before the deadline. Errors are complete Go messages, such as `dial tcp 127.0.0.1:1:
+/// connect: connection refused`.
 pub async fn tcp(address: &str, deadline: Instant) -> Result<TcpStream, String> {
     let (host, port) = split_host_port(address).map_err(|error| format!("dial tcp: {error}"))?;
     let addresses = match timeout_at(deadline, resolve(host, port)).await {
@@ -115,7 +116,7 @@ pub struct TlsOptions {
     pub skip_verify: bool,
 }
 
-/// Shakes hands on a connection before the deadline; the error is Go's.
+/// Performs a TLS handshake before the deadline. Errors match Go's.
 pub async fn handshake(
     stream: TcpStream,
     host: &str,

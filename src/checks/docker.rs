@@ -1,4 +1,5 @@
-//! Docker checks: a command inside a container, through the engine's API (`spec/services-and-checks.md` 4, docker).
+//! Docker checks, which run a command in a container through the Docker API
+//! (`spec/services-and-checks.md` 4, docker).
 
 use super::dial::errno_text;
 use super::output::Tail;
@@ -15,10 +16,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tribune_types::{CheckStatus, GoDuration};
 
-/// Where the engine listens when `DOCKER_HOST` does not say.
+/// The Docker daemon's address if `DOCKER_HOST` is unset.
 const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
 
-/// Longest JSON answer of the engine.
+/// Maximum size of a JSON response from the Docker daemon.
 const MAX_ANSWER: usize = 1 << 20;
 
 /// A command in a container.
@@ -27,7 +28,7 @@ pub struct Docker {
     pub container: String,
     /// Program and arguments.
     pub args: Vec<String>,
-    /// The engine.
+    /// The Docker daemon's address.
     pub engine: Engine,
     /// Time limit of a run.
     pub timeout: Duration,
@@ -72,7 +73,7 @@ impl Docker {
             StatusCode::CREATED => {
                 let value: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
                 let id = value.get("Id").and_then(Value::as_str);
-                id.map(str::to_owned).ok_or_else(|| failed("the answer has no Id".to_owned()))
+                id.map(str::to_owned).ok_or_else(|| failed("the response has no Id".to_owned()))
             }
             StatusCode::NOT_FOUND => Err(format!("create exec failed for unknown container {container}")),
             StatusCode::CONFLICT => Err(format!("create exec failed since container {container} is paused or stopped")),
@@ -119,7 +120,7 @@ impl Docker {
                 value
                     .get("ExitCode")
                     .and_then(Value::as_i64)
-                    .ok_or_else(|| failed("the answer has no ExitCode".to_owned()))
+                    .ok_or_else(|| failed("the response has no ExitCode".to_owned()))
             }
             StatusCode::NOT_FOUND => Err(failed(format!("invalid exec id {exec}"))),
             code => Err(format!("inspect exec failed for container {container} with status {}: {text}", code.as_u16())),
@@ -127,8 +128,9 @@ impl Docker {
     }
 }
 
-/// The output of a command. Without a terminal the engine sends both streams in frames of type, three zeros and a
-/// length of four bytes; what does not begin like that is taken as it is.
+/// Demultiplexes a command's output. Without a TTY, Docker sends both streams in frames with a
+/// header of a type byte, three zeros and a four-byte length. Output that does not start that way
+/// is passed through.
 struct Output {
     tail: Tail,
     pending: BytesMut,
@@ -150,7 +152,8 @@ impl Output {
         }
     }
 
-    /// Takes whole frames; what is longer than could ever be kept is passed on in pieces.
+    /// Consumes complete frames. A partial frame is written through so that large frames are never
+    /// buffered.
     fn unframe(&mut self) {
         while self.pending.len() >= FRAME_HEADER {
             let len = u32::from_be_bytes([self.pending[4], self.pending[5], self.pending[6], self.pending[7]]) as usize;
@@ -185,7 +188,7 @@ impl Output {
     }
 }
 
-/// How to reach the engine.
+/// The address of the Docker daemon.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Engine {
     /// Unix socket.
@@ -195,7 +198,7 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// From `DOCKER_HOST`; none takes the default socket.
+    /// Parses `DOCKER_HOST`, or returns the default socket for `None`.
     pub fn parse(host: Option<&str>) -> Result<Engine, String> {
         let host = host.unwrap_or(DEFAULT_HOST);
         match host.split_once("://") {
@@ -207,7 +210,7 @@ impl Engine {
         }
     }
 
-    /// The URL of a path as the reference's errors show it.
+    /// Formats the URL of a path as Consul's error messages show it.
     fn shown(&self, path: &str) -> String {
         match self {
             Engine::Unix(socket) => format!("http://{}{path}", socket.replace('/', "%2F")),
@@ -252,7 +255,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Ends when the answer has been read or dropped.
+    // Ends when the response has been read or dropped.
     tokio::spawn(connection);
     sender.send_request(request).await
 }

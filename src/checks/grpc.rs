@@ -1,5 +1,6 @@
-//! gRPC checks: one call of `grpc.health.v1.Health/Check` on a connection of its own
-//! (`spec/services-and-checks.md` 4, grpc). Two tiny messages do not need generated code: the call is made on HTTP/2.
+//! gRPC checks: one `grpc.health.v1.Health/Check` call on a new connection
+//! (`spec/services-and-checks.md` 4, grpc). The two messages are tiny, so they are encoded by hand
+//! and sent directly over HTTP/2.
 
 use super::dial::{self, TlsOptions, errno_text};
 use super::runner::{Outcome, Probe};
@@ -13,10 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 use tribune_types::CheckStatus;
 
-/// Longest answer that is read; a health answer has two bytes.
+/// Maximum response size. A health response is normally two bytes.
 const MAX_ANSWER: usize = 64 * 1024;
 
-/// A health service to ask.
+/// A gRPC health check.
 pub struct Grpc {
     /// `host:port[/service]`.
     pub target: String,
@@ -62,7 +63,7 @@ impl Failure {
     }
 }
 
-/// Names of gRPC's codes in the reference's texts.
+/// Names of the gRPC status codes as Consul's check output shows them.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -114,7 +115,7 @@ impl Grpc {
     }
 }
 
-/// Makes the call and drives the connection meanwhile. The answer is the serving status.
+/// Makes the call while driving the connection, and returns the serving status.
 async fn call<S>(stream: S, scheme: &str, authority: &str, service: &str) -> Result<u64, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -137,7 +138,7 @@ where
     tokio::select! {
         biased;
         result = exchange => result,
-        // The exchange sees the same end as an error of its own, unless the connection goes first.
+        // The call reports a closed connection itself, unless the connection future finishes first.
         ended = connection => Err(preface(&ended.err().unwrap_or_else(|| h2::Reason::NO_ERROR.into()))),
     }
 }
@@ -167,7 +168,7 @@ async fn read_answer(response: hyper::Response<h2::RecvStream>) -> Result<u64, F
     decode(message.freeze()).ok_or_else(|| Failure::internal("grpc: failed to unmarshal the received message"))
 }
 
-/// The request in its frame: field 1 is the service name.
+/// Encodes a framed `HealthCheckRequest`. Field 1 is the service name.
 fn question(service: &str) -> Bytes {
     let mut message = BytesMut::new();
     if !service.is_empty() {
@@ -190,7 +191,7 @@ fn put_varint(out: &mut BytesMut, mut value: u64) {
     out.put_u8(value as u8);
 }
 
-/// The serving status in a framed answer: field 1, 0 when it is absent.
+/// Decodes the serving status (field 1, default 0) from a framed response.
 fn decode(mut frame: Bytes) -> Option<u64> {
     if frame.len() < 5 || frame.get_u8() != 0 || frame.get_u32() as usize != frame.len() {
         return None;
@@ -254,7 +255,7 @@ fn http_failure(status: StatusCode) -> Failure {
     Failure { code, text }
 }
 
-/// A broken HTTP/2 connection in a few words.
+/// Formats an HTTP/2 error for check output.
 pub fn h2_text(error: &h2::Error) -> String {
     match (error.get_io(), error.reason()) {
         (Some(io), _) => errno_text(io),

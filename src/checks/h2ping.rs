@@ -16,7 +16,7 @@ use tribune_types::CheckStatus;
 pub struct H2Ping {
     /// `host:port`.
     pub address: String,
-    /// Use TLS; without, HTTP/2 is spoken at once.
+    /// TLS settings, or `None` for h2c with prior knowledge.
     pub tls: Option<(TlsOptions, Arc<CheckTls>)>,
     /// Time limit of a run.
     pub timeout: Duration,
@@ -53,7 +53,7 @@ async fn ping<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> Result<(), String
         .await
         .map(|(sender, connection): (h2::client::SendRequest<Bytes>, _)| (sender, connection))
         .map_err(|error| format!("Failed to create client connection {}", h2_text(&error)))?;
-    let mut pings = connection.ping_pong().expect("a new connection has not given its pings away");
+    let mut pings = connection.ping_pong().expect("first call of ping_pong on this connection");
     let failed = |error: h2::Error| format!("HTTP2 ping failed: {}", h2_text(&error));
     tokio::select! {
         biased;

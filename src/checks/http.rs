@@ -1,4 +1,4 @@
-//! HTTP checks: one request per run on a connection of its own (`spec/services-and-checks.md` 4, http).
+//! HTTP checks: one request per run on a new connection (`spec/services-and-checks.md` 4, http).
 
 use super::dial::{self, TlsOptions, errno_text};
 use super::output::Tail;
@@ -19,23 +19,23 @@ use tokio::time::{Instant, timeout_at};
 use tribune_types::CheckStatus;
 use tribune_types::check::Headers;
 
-/// Redirects that are followed.
+/// Maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 10;
 
 /// Largest number of response headers.
 const MAX_HEADERS: usize = 256;
 
-/// A request and how to read its answer.
+/// An HTTP check.
 pub struct Http {
-    /// Where to.
+    /// The URL to request.
     pub url: String,
     /// `GET` when empty.
     pub method: String,
     /// Extra headers; `Host` sets the host of the request.
     pub headers: Headers,
-    /// Body as it is sent.
+    /// The request body.
     pub body: String,
-    /// A redirect is the answer.
+    /// Evaluate a redirect response instead of following it.
     pub disable_redirects: bool,
     /// TLS options of `https`.
     pub tls_options: TlsOptions,
@@ -60,10 +60,10 @@ impl Probe for Http {
     }
 }
 
-/// What goes to one URL; redirects change it.
+/// One request in a redirect chain.
 struct Hop {
     url: Url,
-    /// The URL as error texts show it.
+    /// The URL as error messages show it.
     shown: String,
     method: Method,
     headers: HeaderMap,
@@ -84,7 +84,7 @@ impl Http {
         let mut redirects = 0;
         let response = loop {
             let failed = |hop: &Hop, error: String| format!("{} \"{}\": {error}", verb(hop.method.as_str()), hop.shown);
-            // The connection has more time, so that it is the client's limit that is told.
+            // Give the dial a later deadline so that the error names the client timeout.
             let response = match timeout_at(deadline, self.send(&hop, deadline + self.timeout)).await {
                 Ok(sent) => sent.map_err(|error| failed(&hop, error))?,
                 Err(_) => {
@@ -121,7 +121,7 @@ impl Http {
             }
             Ok::<_, hyper::Error>(())
         };
-        // A body that breaks off does not change the verdict: the status line has come.
+        // A truncated body does not change the result, which depends only on the status code.
         match timeout_at(deadline, read).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
@@ -221,7 +221,7 @@ impl Http {
     }
 }
 
-/// One request on a new connection, which is driven until the body has been read or dropped.
+/// Sends one request on a new connection, which is driven until the body is read or dropped.
 async fn exchange<S>(stream: TokioIo<S>, request: Request<Full<Bytes>>) -> Result<Incoming, String>
 where
     TokioIo<S>: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
@@ -232,7 +232,7 @@ where
         .handshake(stream)
         .await
         .map_err(|error| error_text(&error))?;
-    // It ends with the exchange: the sender goes when this function returns, the body when the check has read it.
+    // The task ends once both the sender and the response body are dropped.
     tokio::spawn(connection);
     sender.send_request(request).await.map_err(|error| error_text(&error))
 }
@@ -251,13 +251,13 @@ fn error_text(error: &hyper::Error) -> String {
     }
 }
 
-/// The operation in Go's URL errors: `Get`, `Post`; a method in small letters stays as it is.
+/// Formats a method as in Go's URL errors, such as `Get` or `Post`.
 fn verb(method: &str) -> String {
     let (first, rest) = method.split_at(1.min(method.len()));
     format!("{first}{}", rest.to_ascii_lowercase())
 }
 
-/// What follows an answer that is a redirect; none for other answers. An error carries the URL that it is about.
+/// Returns the next hop if the response is a redirect. An error includes the URL it refers to.
 fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, (String, String)>> {
     let code = response.status().as_u16();
     let keeps_method = match code {
@@ -267,7 +267,7 @@ fn redirect(hop: &Hop, response: &Incoming) -> Option<Result<Hop, (String, Strin
     };
     let location = match response.headers().get(header::LOCATION) {
         Some(location) => String::from_utf8_lossy(location.as_bytes()).into_owned(),
-        // Without a target, 307 and 308 are answers like any other.
+        // A 307 or 308 without a location is treated as the final response.
         None if keeps_method => return None,
         None => return Some(Err((hop.shown.clone(), format!("{code} response missing Location header")))),
     };

@@ -1,7 +1,9 @@
-//! Health checks that an agent runs: one file per kind, one small task per check (`spec/services-and-checks.md` 3-5).
+//! Health check runners, with one module per check type and one task per check
+//! (`spec/services-and-checks.md` 3-5).
 //!
-//! This room knows nothing of the agent: results leave through [`CheckSink`], aliased checks come in through
-//! [`AliasSource`], everything else a check may need is in [`CheckEnv`].
+//! [`prepare`] validates a [`CheckSpec`], and [`Prepared::start`] runs it and returns a
+//! [`CheckHandle`]. The crate does not depend on the agent: results go to a [`CheckSink`], alias
+//! checks read from an [`AliasSource`], and [`CheckEnv`] holds all other settings.
 
 mod alias;
 mod dial;
@@ -38,16 +40,16 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tribune_types::{CheckStatus, CheckType, Error, GoDuration, Index};
 
-/// Takes results. Called for every run, also when nothing changed; must not block.
+/// Receives the result of every run, even if it is unchanged. Must not block.
 pub trait CheckSink: Send + Sync + 'static {
-    /// The check has this status and output now.
+    /// Records a check's current status and output.
     fn update(&self, check_id: &str, status: CheckStatus, output: String);
 }
 
-/// What an alias check sees of the checks it follows.
+/// The node state that an alias check evaluates.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AliasView {
-    /// Index of the answer, for the next blocking query; 0 for local views.
+    /// The index for the next blocking query, or 0 for local views.
     pub index: Index,
     /// IDs of the node's services. A local view only has to contain the aliased one, if it exists.
     pub service_ids: BTreeSet<String>,
@@ -55,37 +57,37 @@ pub struct AliasView {
     pub checks: Vec<AliasedCheck>,
 }
 
-/// A check behind an alias.
+/// A check that an alias check mirrors.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AliasedCheck {
-    /// Its id.
+    /// The check ID.
     pub check_id: String,
-    /// Its kind; node checks that are aliases themselves do not count.
+    /// The check type. Node checks that are themselves aliases are ignored.
     pub kind: String,
-    /// Its name.
+    /// The check name.
     pub name: String,
-    /// Its service; empty for node checks.
+    /// The service ID, or empty for node checks.
     pub service_id: String,
-    /// Its status.
+    /// The current status.
     pub status: String,
-    /// Its output.
+    /// The current output.
     pub output: String,
 }
 
-/// Where alias checks look (`spec/services-and-checks.md` 4.2, alias).
+/// The data source for alias checks (`spec/services-and-checks.md` 4.2, alias).
 pub trait AliasSource: Send + Sync + 'static {
-    /// True when this is the agent's own node name.
+    /// Returns whether `node` is this agent's node name.
     fn is_local_node(&self, node: &str) -> bool;
-    /// The agent's own checks of a service id, and its node checks.
+    /// Returns this agent's node checks and its checks of the given service.
     fn local(&self, service_id: &str) -> AliasView;
-    /// Changes whenever a local check or service does.
+    /// Returns a receiver that is notified whenever a local check or service changes.
     fn local_changes(&self) -> watch::Receiver<u64>;
-    /// Blocking query of a node's checks and services (stale allowed up to 15 s, wait 1 minute).
+    /// Runs a blocking query for a node's checks and services (up to 15 s stale, 1 minute wait).
     fn remote<'a>(&'a self, node: &'a str, token: &'a str, min_index: Index)
     -> BoxFuture<'a, Result<AliasView, Error>>;
 }
 
-/// Where a definition came from; decides whether it may run scripts.
+/// The origin of a definition, which determines whether it may run scripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckSource {
     /// Configuration files.
@@ -107,11 +109,11 @@ pub struct CheckEnv {
     pub user_agent: Arc<str>,
     /// `DOCKER_HOST`; `None` is the default socket.
     pub docker_host: Option<Arc<str>>,
-    /// TLS clients; with `enable_agent_tls_for_checks` those of the agent.
+    /// TLS client configuration. With `enable_agent_tls_for_checks`, it is the agent's.
     pub tls: Arc<CheckTls>,
-    /// Shortest interval between runs.
+    /// Minimum interval between runs.
     pub min_interval: Duration,
-    /// Spreads the first runs.
+    /// Staggers the first runs.
     pub starts: Arc<Starts>,
     /// Source of alias checks.
     pub alias: Arc<dyn AliasSource>,
@@ -119,16 +121,16 @@ pub struct CheckEnv {
     pub node_watches: Arc<NodeWatches>,
 }
 
-/// Shortest interval between runs that is accepted as configured.
+/// Default minimum interval between runs.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time limits of kinds whose definition has none. Docker's is the engine client's.
+/// Default timeouts for definitions that set none.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl CheckEnv {
-    /// An environment with the reference's defaults; scripts are off.
+    /// Creates an environment with Consul's defaults, in which scripts are disabled.
     pub fn new(alias: Arc<dyn AliasSource>) -> CheckEnv {
         CheckEnv {
             enable_script_checks: false,
@@ -149,10 +151,11 @@ impl CheckEnv {
     }
 }
 
-/// Whether a script may run: by `enable_script_checks` all, by `enable_local_script_checks` those of configuration files.
+/// Checks whether a script may run. `all` is `enable_script_checks`, and `local` is
+/// `enable_local_script_checks`, which covers only configuration files.
 ///
 /// # Errors
-/// The setting that would allow it.
+/// Returns an error that names the setting that would allow it.
 pub fn script_permission(source: CheckSource, all: bool, local: bool) -> Result<(), Error> {
     match source {
         _ if all => Ok(()),
@@ -167,7 +170,7 @@ pub fn script_permission(source: CheckSource, all: bool, local: bool) -> Result<
     }
 }
 
-/// The one set of TLS clients with the system's authorities.
+/// Returns the process-wide TLS client configuration that trusts the system CAs.
 fn system_tls() -> Arc<CheckTls> {
     static SYSTEM: OnceLock<Arc<CheckTls>> = OnceLock::new();
     SYSTEM.get_or_init(|| Arc::new(CheckTls::system())).clone()
@@ -176,13 +179,13 @@ fn system_tls() -> Arc<CheckTls> {
 /// Output limit in bytes when nothing is configured.
 pub const DEFAULT_OUTPUT_MAX_SIZE: usize = 4096;
 
-/// What to run.
+/// A check to run.
 pub struct CheckSpec<'a> {
     /// Check id, unique on the agent.
     pub check_id: &'a str,
     /// The definition; checked with [`validate`] by [`prepare`].
     pub def: &'a CheckType,
-    /// Where it came from.
+    /// The origin of the definition.
     pub source: CheckSource,
     /// ACL token of the check or its service, else the default one (alias checks use it).
     pub token: &'a str,
@@ -196,21 +199,21 @@ pub struct CheckHandle {
 }
 
 impl CheckHandle {
-    /// Kind of the check.
+    /// Returns the check's type.
     pub fn kind(&self) -> CheckKind {
         self.kind
     }
 
-    /// Lets a TTL check go on with what an earlier run of the agent left of its time, and with its last output. Nothing
-    /// for other kinds.
+    /// Restores a TTL check's remaining time and last output after an agent restart. Does nothing
+    /// for other check types.
     pub fn ttl_resume(&self, left: Duration, last_output: &str) {
         if let Some(ttl) = &self.ttl {
             ttl.resume(left, last_output);
         }
     }
 
-    /// Sets the state of a TTL check, restarts its timer and tells the sink. Returns the output as it was stored (cut
-    /// to the limit). Fails for other kinds.
+    /// Updates a TTL check, restarts its timer and notifies the sink. Returns the output truncated
+    /// to the size limit. Fails for other check types.
     pub fn ttl_set(&self, status: CheckStatus, output: &str) -> Result<String, Error> {
         let ttl = self.ttl.as_ref().ok_or_else(|| Error::new("the check does not have associated TTL"))?;
         Ok(ttl.set(status, output))
@@ -223,24 +226,26 @@ impl Drop for CheckHandle {
     }
 }
 
-/// A check that may run and can.
+/// A validated check that is ready to start.
 pub struct Prepared {
     check_id: Arc<str>,
     kind: CheckKind,
     work: Work,
 }
 
-/// What a check does.
+/// How a check produces results.
 enum Work {
     Ttl { ttl: Duration, output_max_size: usize },
     Alias(alias::Alias),
     Scheduled { schedule: Schedule, least: Duration, starts: Arc<Starts> },
 }
 
-/// Makes a check ready; nothing runs yet.
+/// Validates a check and builds its runner without starting it.
 ///
-/// Errors: an invalid definition (`Check is not valid: ...`), scripts that are not allowed for this source
-/// (`spec/services-and-checks.md` 3.3), a kind this system does not have.
+/// # Errors
+/// Returns an error if the definition is invalid (`Check is not valid: ...`), scripts are not
+/// allowed for this source (`spec/services-and-checks.md` 3.3), or the platform does not support
+/// the check type.
 pub fn prepare(spec: CheckSpec<'_>, env: &CheckEnv) -> Result<Prepared, Error> {
     let CheckSpec { check_id, def, source, token } = spec;
     if check_id.is_empty() {
@@ -274,7 +279,7 @@ pub fn prepare(spec: CheckSpec<'_>, env: &CheckEnv) -> Result<Prepared, Error> {
 }
 
 impl Prepared {
-    /// Lets the check run; needs a Tokio runtime. The first run of many checks is spread by [`Starts`].
+    /// Starts the check on the current Tokio runtime. [`Starts`] staggers the first runs.
     pub fn start(self, sink: Arc<dyn CheckSink>) -> CheckHandle {
         let Prepared { check_id, kind, work } = self;
         let (task, ttl) = match work {
@@ -293,7 +298,7 @@ impl Prepared {
     }
 }
 
-/// The smaller of the agent's limit and the check's own.
+/// Returns the smaller of the agent's output limit and the check's own.
 fn output_limit(def: &CheckType, env: &CheckEnv) -> usize {
     match usize::try_from(def.output_max_size) {
         Ok(own) if own > 0 => own.min(env.output_max_size),
@@ -301,7 +306,7 @@ fn output_limit(def: &CheckType, env: &CheckEnv) -> usize {
     }
 }
 
-/// An interval that is not below the minimum.
+/// Raises an interval to the minimum and logs a warning if it was lower.
 fn at_least(check_id: &str, interval: Duration, minimum: Duration) -> Duration {
     if interval < minimum {
         let shown = GoDuration::from(minimum);
@@ -310,7 +315,7 @@ fn at_least(check_id: &str, interval: Duration, minimum: Duration) -> Duration {
     interval.max(minimum)
 }
 
-/// What a run of this kind does.
+/// Builds the probe for an interval-based check.
 fn probe(kind: CheckKind, def: &CheckType, env: &CheckEnv, output_max_size: usize) -> Result<Box<dyn Probe>, Error> {
     let timeout = |default| if def.timeout.0 > 0 { def.timeout.to_std() } else { default };
     let tls_options = || TlsOptions { server_name: def.tls_server_name.clone(), skip_verify: def.tls_skip_verify };
@@ -356,7 +361,7 @@ fn probe(kind: CheckKind, def: &CheckType, env: &CheckEnv, output_max_size: usiz
             timeout: timeout(DOCKER_TIMEOUT),
             output_max_size,
         }),
-        // Services of the operating system are those of Windows.
+        // OS service checks are Windows-only.
         CheckKind::OsService => return Err(Error::new("not implemented")),
         CheckKind::Ttl | CheckKind::Alias => unreachable!("these do not run at intervals"),
     })

@@ -1,8 +1,8 @@
-//! How much of an output is kept.
+//! Truncation of check output.
 
 pub use tribune_process::Tail;
 
-/// The note of a TTL check: its first bytes, with words behind that say so when there was more.
+/// Truncates output to its first `limit` bytes, and appends a note if anything was cut.
 pub fn cut_note(note: &str, limit: usize) -> String {
     if note.len() <= limit {
         return note.to_owned();

@@ -1,4 +1,5 @@
-//! HTTP proxies from the environment: `HTTP_PROXY`, `HTTPS_PROXY`, `NO_PROXY` and their small forms, as Go reads them.
+//! HTTP proxies from the environment: `HTTP_PROXY`, `HTTPS_PROXY`, `NO_PROXY` and their lowercase
+//! forms, as Go reads them.
 
 use super::url::Url;
 use std::net::IpAddr;
@@ -6,7 +7,7 @@ use std::sync::OnceLock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Longest answer of a proxy to `CONNECT`.
+/// Maximum size of a proxy's response to `CONNECT`.
 const MAX_ANSWER: usize = 16 * 1024;
 
 #[derive(Default)]
@@ -16,7 +17,8 @@ struct Settings {
     exceptions: Vec<String>,
 }
 
-/// The proxy for a URL; none for this machine and for what `NO_PROXY` names. The environment is read once.
+/// Returns the proxy for a URL, or `None` for loopback and hosts in `NO_PROXY`. The environment is
+/// read only once.
 pub fn for_url(url: &Url) -> Option<Url> {
     static SETTINGS: OnceLock<Settings> = OnceLock::new();
     SETTINGS.get_or_init(|| Settings::read(|name| std::env::var(name).ok())).choose(url)
@@ -75,7 +77,7 @@ fn in_network(ip: IpAddr, net: &str, bits: &str) -> bool {
     }
 }
 
-/// Asks a proxy for a connection to `address`.
+/// Opens a tunnel to `address` with an HTTP `CONNECT` request.
 pub async fn tunnel(stream: &mut TcpStream, address: &str, proxy: &Url) -> Result<(), String> {
     let auth = proxy.basic_auth().map_or_else(String::new, |basic| format!("Proxy-Authorization: {basic}\r\n"));
     let request = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{auth}\r\n");

@@ -1,4 +1,4 @@
-//! The life of a check that runs by itself: one run after the other, counted into a status
+//! Runs interval-based checks and applies success and failure thresholds
 //! (`spec/services-and-checks.md` 4 and 5).
 
 use super::CheckSink;
@@ -12,49 +12,50 @@ use tribune_types::{CheckStatus, CheckType};
 /// Result of one run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
-    /// What the run found.
+    /// The status that this run observed.
     pub status: CheckStatus,
-    /// What it says.
+    /// The check's output.
     pub output: String,
-    /// The check could not be run to its end: told at once, whatever the thresholds.
+    /// The run could not complete, so the result bypasses the thresholds.
     pub broken: bool,
 }
 
 impl Outcome {
-    /// A result that the thresholds count.
+    /// Creates a result that is subject to the thresholds.
     pub fn new(status: CheckStatus, output: impl Into<String>) -> Outcome {
         Outcome { status, output: output.into(), broken: false }
     }
 
-    /// A failure that the thresholds count.
+    /// Creates a critical result that is subject to the thresholds.
     pub fn critical(output: impl Into<String>) -> Outcome {
         Self::new(CheckStatus::Critical, output)
     }
 }
 
-/// One way to find out how a service does.
+/// A single health probe, such as an HTTP request or a script.
 pub trait Probe: Send + Sync + 'static {
     /// Runs once. Dropping the future stops the run. A result is reported as soon as `report` is called; the next run
     /// is counted from the end of the future.
     fn run<'a>(&'a self, report: &'a mut (dyn FnMut(Outcome) + Send)) -> BoxFuture<'a, ()>;
 }
 
-/// What runs, and when.
+/// A probe and its schedule.
 pub struct Schedule {
-    /// What runs.
+    /// The probe to run.
     pub probe: Box<dyn Probe>,
-    /// How its results count.
+    /// The thresholds applied to its results.
     pub thresholds: Thresholds,
     /// Time between the end of a run and the next one.
     pub interval: Duration,
 }
 
 impl Schedule {
-    /// Runs for ever, for the first time after `delay`.
+    /// Runs the probe repeatedly, starting after `delay`. Never returns.
     pub async fn run(self, check_id: Arc<str>, delay: Duration, sink: Arc<dyn CheckSink>) {
         let Schedule { probe, mut thresholds, interval } = self;
         tokio::time::sleep(delay).await;
-        // Checks that began together, here or on many agents, do not stay together.
+        // Randomize the first interval to desynchronize checks that started together, across agents
+        // too.
         let mut pause = part_of(interval, 0.5);
         loop {
             let mut report = |outcome: Outcome| {
@@ -69,7 +70,7 @@ impl Schedule {
     }
 }
 
-/// Counts results in a row (`spec/services-and-checks.md` 5).
+/// Counts consecutive successes and failures (`spec/services-and-checks.md` 5).
 #[derive(Clone, Debug)]
 pub struct Thresholds {
     success_before_passing: i64,
@@ -80,7 +81,7 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    /// Counters that let the very first result through.
+    /// Initializes the counters so that the first result is always published.
     pub fn new(def: &CheckType) -> Thresholds {
         let warning = def.failures_before_warning;
         Thresholds {
@@ -92,7 +93,7 @@ impl Thresholds {
         }
     }
 
-    /// Counts a result; the status to publish, or none to keep what is.
+    /// Counts a result and returns the status to publish, or `None` to leave it unchanged.
     fn count(&mut self, check_id: &str, outcome: &Outcome) -> Option<CheckStatus> {
         if outcome.broken {
             return Some(outcome.status);

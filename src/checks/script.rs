@@ -1,4 +1,4 @@
-//! Script checks: a command of this machine, its exit code and the end of its output
+//! Script checks, which run a local command and report its exit code and the tail of its output
 //! (`spec/services-and-checks.md` 4, script).
 
 use super::dial::errno_text;
@@ -34,7 +34,7 @@ impl Probe for Script {
             };
             let mut output = Tail::new(self.output_max_size);
             let finished = tokio::time::timeout(self.timeout, group.0.finish(|bytes| output.write(bytes))).await;
-            // It may have ended in time and be late with its output alone.
+            // The process may have exited in time while its output pipe is still open.
             let ended =
                 finished.unwrap_or_else(|_| group.0.child.try_wait().transpose().unwrap_or(Err(TIMED_OUT.into())));
             match ended {
@@ -45,7 +45,7 @@ impl Probe for Script {
                     let text = output.captured();
                     let gap = if text.is_empty() { "" } else { "\n\n" };
                     report(broken(format!("Timed out ({limit}) running check{gap}{text}")));
-                    // The next run must not meet this one.
+                    // Reap the process so that runs never overlap.
                     let _ = group.0.child.wait().await;
                 }
                 Err(error) => report(broken(errno_text(&error))),
@@ -54,7 +54,7 @@ impl Probe for Script {
     }
 }
 
-/// A run that has not ended in time.
+/// Marks a run that timed out.
 const TIMED_OUT: io::ErrorKind = io::ErrorKind::TimedOut;
 
 fn broken(output: String) -> Outcome {
@@ -69,7 +69,7 @@ fn status_of(exit: ExitStatus) -> CheckStatus {
     }
 }
 
-/// Starts a command in a process group of its own.
+/// Starts a command in a new process group.
 fn start(args: &[String]) -> Result<Running, String> {
     let program = args[0].as_str();
     if program.is_empty() {
@@ -83,15 +83,15 @@ fn start(args: &[String]) -> Result<Running, String> {
     Running::start(&mut command).map_err(|error| format!("fork/exec {program}: {}", errno_text(&error)))
 }
 
-/// A command with all that it starts. Dropping it kills them, unless the command has ended by itself: what it left in the
-/// background then is meant to stay.
+/// A command's process group. Dropping it kills the group, unless the command has already exited:
+/// background processes that it left are meant to survive.
 struct Group(Running);
 
 impl Group {
     fn kill(&self) {
-        // The group has the id of the child until that has been reaped: from then on the number may belong to somebody else.
+        // The child's PID is the group ID, but it can be reused once the child is reaped.
         if let Some(group) = self.0.child.id().and_then(|id| i32::try_from(id).ok()) {
-            // It may have gone in the meantime, which is as well.
+            // Ignore the error if the group has already exited.
             let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
         }
     }

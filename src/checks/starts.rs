@@ -1,20 +1,20 @@
-//! When checks run for the first time: at once, but thousands of them one after the other, or an agent that starts would do
-//! nothing else and ask everybody at the same time.
+//! Staggers the first runs of checks. A few start immediately and the rest are rate limited, so
+//! that an agent with thousands of checks does not overload itself and its services at startup.
 
 use parking_lot::Mutex;
 use rand::RngExt;
 use std::time::{Duration, Instant};
 
-/// Checks that may begin at the same time.
+/// Number of checks that may start without delay.
 const TOGETHER: u32 = 64;
 
-/// Time between the beginnings of further ones.
+/// Interval between starts beyond the burst.
 const GAP: Duration = Duration::from_millis(10);
 
-/// Gives each check of an agent the time of its first run.
+/// Assigns each of an agent's checks the time of its first run.
 #[derive(Debug)]
 pub struct Starts {
-    /// When all that began so far would have begun, had each waited for its turn.
+    /// When the backlog would be empty if every check so far had been rate limited.
     settled: Mutex<Instant>,
 }
 
@@ -25,7 +25,7 @@ impl Default for Starts {
 }
 
 impl Starts {
-    /// How long the next check waits for its first run; never longer than its own interval.
+    /// Returns the delay before the next check's first run, which never exceeds its interval.
     pub fn delay(&self, interval: Duration, now: Instant) -> Duration {
         let mut settled = self.settled.lock();
         let queue = settled.saturating_duration_since(now);
@@ -34,7 +34,7 @@ impl Starts {
     }
 }
 
-/// A random part of a time, at least `least` of it.
+/// Returns a random fraction of `time`, between `min_fraction` and 1.
 pub fn part_of(time: Duration, least: f64) -> Duration {
     time.mul_f64(rand::rng().random_range(least..1.0))
 }
@@ -54,7 +54,7 @@ mod tests {
         let in_a_second = delays.iter().filter(|delay| delay.as_secs() == 20).count();
         assert!((80..=120).contains(&in_a_second), "{in_a_second} in one second");
         let short = Duration::from_secs(2);
-        assert!((0..100).all(|_| starts.delay(short, now) < short), "nobody waits longer than an interval");
+        assert!((0..100).all(|_| starts.delay(short, now) < short), "no delay exceeds the interval");
         assert_eq!(starts.delay(hour, now + hour), Duration::ZERO);
     }
 }

@@ -1,4 +1,4 @@
-//! TCP checks: a connection, with TLS if wanted (`spec/services-and-checks.md` 4, tcp).
+//! TCP checks, with an optional TLS handshake (`spec/services-and-checks.md` 4, tcp).
 
 use super::dial::{self, TlsOptions};
 use super::runner::{Outcome, Probe};
@@ -13,7 +13,7 @@ use tribune_types::CheckStatus;
 pub struct Tcp {
     /// `host:port`.
     pub address: String,
-    /// Shake hands as well.
+    /// If set, also perform a TLS handshake.
     pub tls: Option<(TlsOptions, Arc<CheckTls>)>,
     /// Time limit of a run.
     pub timeout: Duration,

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpSocket, UdpSocket, UnixListener};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tribune_types::Result as ApiResult;
 
-/// No condition of these tests takes longer.
+/// Upper bound for any wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct Channel(UnboundedSender<(CheckStatus, String)>);
@@ -28,7 +28,7 @@ impl CheckSink for Channel {
     }
 }
 
-/// Aliased checks that a test sets.
+/// An alias source that the test controls.
 struct Views {
     local: parking_lot::Mutex<AliasView>,
     changes: watch::Sender<u64>,
@@ -102,7 +102,7 @@ fn result(status: CheckStatus, output: impl Into<String>) -> (CheckStatus, Strin
     (status, output.into())
 }
 
-/// A port of this machine that is taken and where nobody listens.
+/// Reserves a local port without listening on it.
 fn silent_socket() -> (TcpSocket, String) {
     let socket = TcpSocket::new_v4().expect("socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
@@ -110,7 +110,7 @@ fn silent_socket() -> (TcpSocket, String) {
     (socket, address)
 }
 
-/// Answers every connection with what `answer` makes of the request head.
+/// Starts a server that responds to each request with the output of `handler`.
 async fn http_server(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listener");
     let address = listener.local_addr().expect("address").to_string();
@@ -131,7 +131,7 @@ async fn http_server(answer: impl Fn(&str) -> String + Send + Sync + 'static) ->
     address
 }
 
-/// Talks before it listens, as mail servers do.
+/// Starts a server that speaks first, as SMTP servers do.
 async fn greeting_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listener");
     let address = listener.local_addr().expect("address").to_string();
@@ -183,7 +183,8 @@ fn an_interval_below_the_minimum_is_raised() {
     }
 }
 
-/// A certificate for names, an environment that trusts it, and a server configuration.
+/// Creates a certificate for `names`, and returns an environment that trusts it and a matching
+/// acceptor.
 fn tls_pair(names: &[&str], alpn: &[&[u8]]) -> (CheckEnv, tokio_rustls::TlsAcceptor) {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let made = rcgen::generate_simple_self_signed(names).expect("a certificate");
@@ -201,7 +202,7 @@ fn tls_pair(names: &[&str], alpn: &[&[u8]]) -> (CheckEnv, tokio_rustls::TlsAccep
     (CheckEnv { tls: Arc::new(tls), ..env() }, tokio_rustls::TlsAcceptor::from(Arc::new(config)))
 }
 
-/// Accepts TLS connections and serves each with HTTP/2 health answers or HTTP/1 `fine`.
+/// Starts a TLS server that serves gRPC health over HTTP/2, or `fine` over HTTP/1.
 async fn tls_server(acceptor: tokio_rustls::TlsAcceptor) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listener");
     let port = listener.local_addr().expect("address").port();

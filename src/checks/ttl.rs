@@ -1,4 +1,5 @@
-//! TTL checks: clients say how they do, silence is critical (`spec/services-and-checks.md` 4.2, ttl).
+//! TTL checks, which clients update and which turn critical on expiry
+//! (`spec/services-and-checks.md` 4.2, ttl).
 
 use super::CheckSink;
 use super::output::cut_note;
@@ -25,27 +26,27 @@ struct State {
 }
 
 impl Ttl {
-    /// A check whose time starts now.
+    /// Creates a check whose TTL starts now.
     pub fn new(check_id: Arc<str>, ttl: Duration, output_max_size: usize, sink: Arc<dyn CheckSink>) -> Ttl {
         let state = Mutex::new(State { deadline: Instant::now() + ttl, last_output: String::new() });
         Ttl { check_id, ttl, output_max_size, sink, state, updated: Notify::new() }
     }
 
-    /// Takes a client's word, restarts the time and returns the output as it was told.
+    /// Applies an update, restarts the TTL and returns the output after truncation.
     pub fn set(&self, status: CheckStatus, output: &str) -> String {
         let output = cut_note(output, self.output_max_size);
         {
             let mut state = self.state.lock();
             state.deadline = Instant::now() + self.ttl;
             state.last_output.clone_from(&output);
-            // Under the lock, so that an expiry at the same moment is told before and not after.
+            // Notify under the lock so that a concurrent expiry cannot overwrite this update.
             self.sink.update(&self.check_id, status, output.clone());
         }
         self.updated.notify_one();
         output
     }
 
-    /// Goes on where an earlier run of the agent ended: with what was left of the time, and the last word.
+    /// Restores the remaining time and last output after an agent restart.
     pub fn resume(&self, left: Duration, last_output: &str) {
         let mut state = self.state.lock();
         state.deadline = Instant::now() + left.min(self.ttl);
@@ -54,7 +55,7 @@ impl Ttl {
         self.updated.notify_one();
     }
 
-    /// Watches the time for ever. After an expiry the check stays critical until the next update.
+    /// Runs the expiry timer. After an expiry, the check stays critical until the next update.
     pub async fn run(self: Arc<Self>) {
         loop {
             let deadline = self.state.lock().deadline;
@@ -68,7 +69,7 @@ impl Ttl {
         }
     }
 
-    /// Tells the expiry, unless an update came first.
+    /// Reports the expiry, unless an update arrived first.
     fn expire(&self) -> bool {
         let state = self.state.lock();
         if Instant::now() < state.deadline {

@@ -1,5 +1,5 @@
-//! UDP checks: an empty datagram goes out; an answer or silence is well, a refusal is not
-//! (`spec/services-and-checks.md` 4, udp).
+//! UDP checks, which send an empty datagram. A reply or a timeout passes, and a socket error such
+//! as connection refused fails (`spec/services-and-checks.md` 4, udp).
 
 use super::dial::{errno_text, resolve, split_host_port};
 use super::runner::{Outcome, Probe};
@@ -14,7 +14,7 @@ use tribune_types::CheckStatus;
 pub struct Udp {
     /// `host:port`.
     pub address: String,
-    /// How long to wait for an answer.
+    /// How long to wait for a reply.
     pub timeout: Duration,
 }
 

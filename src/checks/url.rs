@@ -1,4 +1,4 @@
-//! URLs of HTTP checks, with the error texts of Go's `net/url`.
+//! URL parsing for HTTP checks, with the error messages of Go's `net/url`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 /// The parts of a URL that a request needs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Url {
-    /// In small letters; empty when there is none.
+    /// The lowercase scheme, or empty if there is none.
     pub scheme: String,
     /// Host without brackets.
     pub host: String,
@@ -56,7 +56,7 @@ impl Url {
         Ok(Url { scheme, host: host.to_owned(), port: port.to_owned(), userinfo, target: rooted(target) })
     }
 
-    /// The URL that a `Location` header names.
+    /// Resolves a `Location` header against this URL.
     pub fn join(&self, location: &str) -> Result<Url, String> {
         if location.contains("://") {
             return Self::parse(location);
@@ -75,7 +75,7 @@ impl Url {
         Ok(Url { target: without_dots(&target), ..self.clone() })
     }
 
-    /// `host:port` to connect to.
+    /// Returns the `host:port` to connect to.
     pub fn address(&self) -> String {
         let port = match (self.port.as_str(), self.scheme.as_str()) {
             ("", "https") => "443",
@@ -85,24 +85,24 @@ impl Url {
         format!("{}:{port}", self.bracketed())
     }
 
-    /// Host and port as written, for the `Host` header.
+    /// Returns the host and port as written, for the `Host` header.
     pub fn authority(&self) -> String {
         if self.port.is_empty() { self.bracketed() } else { format!("{}:{}", self.bracketed(), self.port) }
     }
 
-    /// The whole URL without user, for proxies.
+    /// Returns the absolute URL without userinfo, for requests to a proxy.
     pub fn absolute(&self) -> String {
         format!("{}://{}{}", self.scheme, self.authority(), self.target)
     }
 
-    /// `Basic ...` when the URL names a user.
+    /// Returns the Basic `Authorization` value if the URL has userinfo.
     pub fn basic_auth(&self) -> Option<String> {
         let userinfo = self.userinfo.as_ref()?;
         let colon = if userinfo.contains(':') { "" } else { ":" };
         Some(format!("Basic {}", STANDARD.encode(format!("{userinfo}{colon}"))))
     }
 
-    /// A URL text as errors show it: without a password.
+    /// Returns `text`, the source of this URL, with the password redacted.
     pub fn shown(&self, text: &str) -> String {
         match (&self.userinfo, text.split_once("://").zip(text.split_once('@'))) {
             (Some(userinfo), Some(((scheme, _), (_, rest)))) if userinfo.contains(':') => {
@@ -123,7 +123,7 @@ fn is_scheme(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.'))
 }
 
-/// Spaces and the like are escaped, as Go does when it writes the request line.
+/// Adds a leading slash and escapes unsafe characters, as Go does for the request line.
 fn rooted(target: &str) -> String {
     const UNSAFE: percent_encoding::AsciiSet = percent_encoding::CONTROLS
         .add(b' ')

@@ -1,4 +1,4 @@
-//! Alias checks over views that a test sets.
+//! Alias checks against a fake source.
 
 use super::*;
 
@@ -38,8 +38,8 @@ async fn local_changes_are_followed() {
 async fn other_nodes_are_asked() {
     let (source, remote) = views();
     let mut check = run_in(&CheckEnv { alias: source, ..env() }, json!({"AliasService": "web", "AliasNode": "there"}));
-    remote.send(Ok(view("passing"))).expect("the check asks");
+    remote.send(Ok(view("passing"))).expect("the check is querying");
     assert_eq!(check.next().await, result(Passing, "All checks passing."));
-    remote.send(Err(Error::no_leader())).expect("the check asks");
+    remote.send(Err(Error::no_leader())).expect("the check is querying");
     assert_eq!(check.next().await, result(Critical, "Failure checking aliased node or service: No cluster leader"));
 }

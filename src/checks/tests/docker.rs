@@ -1,8 +1,8 @@
-//! Docker checks against an engine made of a table.
+//! Docker checks against a fake Docker daemon.
 
 use super::*;
 
-/// An engine on a Unix socket that answers `METHOD path` as the table says.
+/// Starts a fake daemon on a Unix socket, with canned responses by `METHOD path`.
 fn engine(answers: BTreeMap<&'static str, String>) -> (tempfile::TempDir, CheckEnv) {
     let dir = tempfile::tempdir().expect("directory");
     let socket = dir.path().join("docker.sock");

@@ -42,7 +42,7 @@ async fn only_the_end_of_the_output_is_kept() {
     assert_eq!(first(short).await.1, "Captured 4 of 18 bytes\n...\n8\n9\n");
 }
 
-/// The first process id in a text, when that process is gone or dead.
+/// Waits until a process is gone or a zombie.
 async fn until_dead(pid: &str) {
     let stat = format!("/proc/{pid}/stat");
     let alive = || std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
@@ -70,11 +70,11 @@ async fn a_timeout_kills_the_whole_group_even_if_it_ignores_sigterm() {
     assert_eq!(check.next().await.0, Critical);
 }
 
-/// Ends the process whose id is the output; it was meant to stay.
+/// Kills the background process whose PID is in `output`, and asserts that it had survived.
 fn end(output: &str) {
     use nix::sys::signal::{Signal, kill};
     let pid = output.trim().parse().expect("the id of a process");
-    kill(nix::unistd::Pid::from_raw(pid), Signal::SIGKILL).expect("it is still there");
+    kill(nix::unistd::Pid::from_raw(pid), Signal::SIGKILL).expect("process is still running");
 }
 
 #[tokio::test]
@@ -92,10 +92,10 @@ async fn what_a_script_leaves_in_the_background_does_not_hold_the_check() {
 #[tokio::test]
 async fn an_exit_in_time_counts_when_only_its_output_is_late() {
     let mut def = shell("sleep 1000 & echo $!; exit 0");
-    // less than what the output is given after the end
+    // Shorter than the grace period for output after the process exits.
     def["Timeout"] = json!("400ms");
     let mut check = run(def);
-    // a busy machine may need more for a run or two
+    // On a busy machine, a run or two may time out.
     let in_time = async {
         loop {
             let (status, output) = check.next().await;
