@@ -1,4 +1,5 @@
-//! What a command is: a row of the table that drives dispatch, help, parsing and completion, and the context it runs in.
+//! The [`Command`] table entry that drives dispatch, help, parsing and completion, and the
+//! [`Context`] that commands run in.
 
 use crate::output::harmless;
 use crate::words;
@@ -11,52 +12,53 @@ use std::io::{ErrorKind, IsTerminal, Write};
 use std::pin::Pin;
 use tokio::runtime::Runtime;
 
-/// The flags and words of a command, and what it does with them.
+/// A command's parsed flags and arguments, and its implementation.
 pub trait Run: Args {
     /// Runs the command.
     ///
     /// # Errors
-    /// How it ends when it does not succeed.
+    /// Returns the exit code and message if the command fails.
     fn run(&self, cx: &Context) -> Result<(), Exit>;
 }
 
-/// One command of the tree.
+/// An entry in the command tree.
 pub struct Command {
-    /// Words of its name: `["kv", "get"]`.
+    /// Components of the command name, such as `["kv", "get"]`.
     pub path: &'static [&'static str],
-    /// One line for the parent's list.
+    /// One-line summary shown in the parent's command list.
     pub synopsis: &'static str,
-    /// How to call it, an empty line, what it does; `{program}` stands for the program's name.
+    /// Usage line, empty line, then description. `{program}` is replaced by the program name.
     pub usage: &'static str,
-    /// True for a group, which only has commands below it.
+    /// Whether this entry only groups subcommands.
     pub is_group: bool,
-    /// Adds its flags.
+    /// Adds the command's flags to a clap command.
     flags: fn(clap::Command) -> clap::Command,
-    /// Runs it.
+    /// Runs the command with the parsed arguments.
     run: fn(&Context, &ArgMatches) -> Result<(), Exit>,
 }
 
 impl Command {
-    /// A command with its flags.
+    /// Defines a command whose flags and implementation are `F`.
     pub const fn new<F: Run>(path: &'static [&'static str], synopsis: &'static str, usage: &'static str) -> Command {
         Command { path, synopsis, usage, is_group: false, flags: F::augment_args, run: run::<F> }
     }
 
-    /// A group: prints its help and its children.
+    /// Defines a command group. Running it prints its help and subcommands.
     pub const fn group(path: &'static [&'static str], synopsis: &'static str, usage: &'static str) -> Command {
         Command { path, synopsis, usage, is_group: true, flags: |command| command, run: |_, _| Err(Exit::help()) }
     }
 
-    /// Name as typed: `kv get`.
+    /// Returns the name as the user types it, such as `kv get`.
     pub fn name(&self) -> String {
         self.path.join(" ")
     }
 
-    /// The command as clap has it, without those below it.
+    /// Builds the clap command, without subcommands.
     pub fn clap(&self, program: &str) -> clap::Command {
         let usage = self.usage.replace("{program}", program);
         let (usage, about) = usage.split_once("\n\n").unwrap_or((&usage, ""));
-        // the flags come first: what is said about their struct is not for users
+        // Add the flags first, so that the struct's doc comment is overwritten and not shown as
+        // help.
         let command = (self.flags)(clap::Command::new(*self.path.last().expect("commands have names")))
             .about(self.synopsis)
             .override_usage(usage.trim_start_matches("Usage: ").to_owned())
@@ -68,14 +70,14 @@ impl Command {
         if self.is_group || command.get_positionals().next().is_some() {
             return command;
         }
-        // words that a command has no use for do no harm
+        // Accept and ignore unexpected positional arguments.
         command.arg(Arg::new("ignored").num_args(0..).hide(true))
     }
 
-    /// Reads the words behind the name and runs the command.
+    /// Parses the arguments after the command name and runs the command.
     ///
     /// # Errors
-    /// The words are wrong, or the command ends without success.
+    /// Returns an error if the arguments are invalid or the command fails.
     pub fn execute(&self, cx: &Context, words: &[OsString]) -> Result<(), Exit> {
         let matches = parse(self.clap(&cx.program).no_binary_name(true), words).map_err(|error| {
             let name = self.name();
@@ -89,16 +91,16 @@ fn run<F: Run>(cx: &Context, matches: &ArgMatches) -> Result<(), Exit> {
     F::from_arg_matches(matches).map_err(|error| Exit::error(error.to_string()))?.run(cx)
 }
 
-/// Reads the words behind a command's name.
+/// Parses the arguments after a command name.
 ///
 /// # Errors
-/// What is wrong, in Go's words, and on a line of its own what may have been meant.
+/// Returns the message that Go's `flag` package would print, with any suggestion on a second line.
 pub fn parse(command: clap::Command, words: &[OsString]) -> Result<ArgMatches, String> {
     let words = words::for_clap(&command, words)?;
     command.mut_args(words::as_in_go).try_get_matches_from(words).map_err(|error| explain(&error))
 }
 
-/// What is wrong with words that should name a command below `group`.
+/// Returns the error message for arguments that do not name a subcommand of `group`.
 pub fn parse_names(group: clap::Command, words: &[OsString]) -> String {
     let first = words.first().map(|word| word.to_string_lossy());
     let first = first.map(|word| {
@@ -107,7 +109,7 @@ pub fn parse_names(group: clap::Command, words: &[OsString]) -> String {
     group.try_get_matches_from(first).err().map_or_else(String::new, |error| explain(&error))
 }
 
-/// An error of clap in Go's words.
+/// Formats a clap error like Go's `flag` package.
 fn explain(error: &clap::Error) -> String {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
@@ -135,56 +137,56 @@ fn explain(error: &clap::Error) -> String {
             };
             (said, None)
         }
-        Fault::InvalidUtf8 => ("a flag or word is no text in UTF-8".to_owned(), None),
+        Fault::InvalidUtf8 => ("a flag or argument is not valid UTF-8".to_owned(), None),
         _ => (error.to_string(), None),
     };
     meant.map_or(said.clone(), |meant| format!("{said}\nDid you mean {meant}?"))
 }
 
-/// Why a command ends other than with success.
+/// An unsuccessful exit of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// Exit code.
     pub code: i32,
-    /// Text for stderr, printed with a newline.
+    /// Message printed to stderr, followed by a newline.
     pub message: Option<String>,
     /// Print the command's help on stderr after the message.
     pub help: bool,
 }
 
 impl Exit {
-    /// A message on stderr, exit code 1.
+    /// Prints `message` to stderr and exits with code 1.
     pub fn error(message: impl Into<String>) -> Exit {
         Exit { code: 1, message: Some(message.into()), help: false }
     }
 
-    /// Only an exit code.
+    /// Exits with `code` without printing anything.
     pub const fn code(code: i32) -> Exit {
         Exit { code, message: None, help: false }
     }
 
-    /// The command's help on stderr, exit code 1.
+    /// Prints the command's help to stderr and exits with code 1.
     pub const fn help() -> Exit {
         Exit { code: 1, message: None, help: true }
     }
 
-    /// A message, a blank line and the help on stderr, exit code 1.
+    /// Prints `message`, an empty line and the help to stderr, and exits with code 1.
     pub fn usage(message: &str) -> Exit {
         Exit { code: 1, message: Some(format!("{message}\n")), help: true }
     }
 
-    /// `Ok` for 0, otherwise a bare exit code.
+    /// Returns `Ok` for 0 and a silent exit with `code` otherwise.
     pub const fn from_code(code: i32) -> Result<(), Exit> {
         if code == 0 { Ok(()) } else { Err(Exit::code(code)) }
     }
 }
 
-/// Turns an error into a message with words in front.
+/// Converts an error into an [`Exit`] with a prefixed message.
 pub trait OrExit<T> {
     /// `Err` becomes `<prefix>: <error>` on stderr with exit code 1.
     ///
     /// # Errors
-    /// The same failure, as an exit.
+    /// Returns an [`Exit`] if `self` is an error.
     fn or_exit(self, prefix: &str) -> Result<T, Exit>;
 }
 
@@ -194,20 +196,20 @@ impl<T, E: std::fmt::Display> OrExit<T> for Result<T, E> {
     }
 }
 
-/// What a command runs in: the program's name and its two output streams.
+/// A command's environment: the program name, stdout and stderr.
 pub struct Context {
     /// File name of `argv[0]`.
     pub program: String,
-    /// Texts for people may have colours.
+    /// Whether human-readable output may use ANSI colors.
     pub colour: bool,
     out: RefCell<Box<dyn Write>>,
     err: RefCell<Box<dyn Write>>,
-    /// Made when first needed, kept so that connections serve several requests.
+    /// Created lazily and reused, so that connections are shared between requests.
     runtime: OnceCell<Runtime>,
 }
 
 impl Context {
-    /// A context on the process's own streams.
+    /// Creates a context that writes to the process's stdout and stderr.
     pub fn stdio(program: String) -> Context {
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let colour = std::io::stdout().is_terminal()
@@ -216,36 +218,37 @@ impl Context {
         Context { colour, ..Context::new(program, Box::new(std::io::stdout()), Box::new(std::io::stderr())) }
     }
 
-    /// A context on any streams.
+    /// Creates a context that writes to the given streams.
     pub fn new(program: String, out: Box<dyn Write>, err: Box<dyn Write>) -> Context {
         Context { program, colour: false, out: RefCell::new(out), err: RefCell::new(err), runtime: OnceCell::new() }
     }
 
-    /// Writes a text and a newline to stdout, [`harmless`] for terminals: there are names in it that others have chosen.
+    /// Writes a line to stdout. Control characters are removed with [`harmless`], because output
+    /// can contain untrusted names.
     pub fn output(&self, text: impl AsRef<str>) {
         write_line(&mut **self.out.borrow_mut(), harmless(text.as_ref()).as_bytes(), b"\n");
     }
 
-    /// Writes contents and a newline to stdout as they are.
+    /// Writes raw bytes and a newline to stdout.
     pub fn content(&self, bytes: impl AsRef<[u8]>) {
         write_line(&mut **self.out.borrow_mut(), bytes.as_ref(), b"\n");
     }
 
-    /// Writes bytes to stdout as they are.
+    /// Writes raw bytes to stdout.
     pub fn write(&self, bytes: impl AsRef<[u8]>) {
         write_line(&mut **self.out.borrow_mut(), bytes.as_ref(), b"");
     }
 
-    /// Writes a text and a newline to stderr, [`harmless`] as on stdout.
+    /// Writes a line to stderr, sanitized with [`harmless`].
     pub fn error(&self, text: impl AsRef<str>) {
         write_line(&mut **self.err.borrow_mut(), harmless(text.as_ref()).as_bytes(), b"\n");
     }
 
-    /// Runs a future to its end on a small runtime of this thread.
+    /// Runs a future to completion on a current-thread runtime.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let runtime = self.runtime.get_or_init(|| {
             let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            built.expect("a runtime needs nothing but file descriptors")
+            built.expect("failed to create the tokio runtime")
         });
         // boxed, so that the runtime's loop is compiled once for each output and not for each future
         let future: Pin<Box<dyn Future<Output = F::Output> + '_>> = Box::pin(future);
@@ -253,7 +256,8 @@ impl Context {
     }
 }
 
-/// A reader that went away ends the process as a broken pipe does elsewhere; other failures have nobody to be told.
+/// Writes and flushes. A broken pipe exits with 141, like SIGPIPE. Other errors are ignored, since
+/// they cannot be reported.
 fn write_line(stream: &mut dyn Write, text: &[u8], end: &[u8]) {
     let written = stream.write_all(text).and_then(|()| stream.write_all(end)).and_then(|()| stream.flush());
     if let Err(error) = written

@@ -1,7 +1,8 @@
-//! Shell completion: what can stand at the cursor, found by clap's engine.
+//! Shell completion, built on `clap_complete`.
 //!
-//! Two doors lead here: `complete -C` (`-autocomplete-install`) and the scripts of `completions/` give the typed line in
-//! `COMP_LINE`; those of zsh and fish, which know the words, ask `generate candidates`.
+//! There are two entry points. `complete -C` (set up by `-autocomplete-install`) and the scripts in
+//! `completions/` pass the typed line in `COMP_LINE`. The zsh and fish scripts, which already have
+//! the line split into arguments, call `generate candidates`.
 
 use crate::flags::Api;
 use crate::{commands, names, shell, words};
@@ -9,7 +10,7 @@ use clap::{Args, FromArgMatches};
 use clap_complete::engine::CompletionCandidate;
 use std::ffi::OsString;
 
-/// Flags in front of any command.
+/// Flags that are valid before any command.
 const TOP_FLAGS: [(&str, &str); 4] = [
     ("-autocomplete-install", "Install completion for your shells"),
     ("-autocomplete-uninstall", "Remove completion from your shells"),
@@ -17,33 +18,34 @@ const TOP_FLAGS: [(&str, &str); 4] = [
     ("-version", "Print the version"),
 ];
 
-/// What a shell says with `complete -C`.
+/// A completion request made through `complete -C`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Request<'a> {
     /// `COMP_LINE`.
     pub line: &'a str,
     /// `COMP_POINT`, characters.
     pub point: Option<usize>,
-    /// The word as the shell sees it; bash begins a new one behind `:` and `=`.
+    /// The current word as the shell sees it. Bash starts a new word after `:` and `=`.
     pub word: Option<&'a str>,
-    /// What the shell does with candidates.
+    /// How the shell treats candidates.
     pub style: Style,
 }
 
-/// What a shell does with candidates.
+/// How a shell treats completion candidates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
-    /// It quotes them: fish.
+    /// The shell quotes candidates itself (fish).
     #[default]
     Plain,
-    /// It inserts them as they are: bash, which tells its kind of completion (`COMP_TYPE`).
+    /// The shell inserts candidates verbatim (bash, detected by `COMP_TYPE`).
     Quoted,
-    /// It splits them at blanks, then unquotes them and quotes them as the line needs it: zsh with `bashcompinit`, which tells `COMP_CWORD` alone.
+    /// The shell splits candidates at spaces, then unquotes and requotes them (zsh with
+    /// `bashcompinit`, which sets only `COMP_CWORD`).
     Split,
 }
 
 impl Style {
-    /// The style of the shell that set these variables.
+    /// Detects the style from the environment variables that the shell set.
     pub fn of(is_set: impl Fn(&str) -> bool) -> Style {
         match (is_set("COMP_TYPE"), is_set("COMP_CWORD")) {
             (true, _) => Style::Quoted,
@@ -53,7 +55,7 @@ impl Style {
     }
 }
 
-/// The candidates as they replace the word.
+/// Returns the candidates, quoted for the shell, that can replace the current word.
 pub fn answer(request: Request<'_>) -> Vec<String> {
     let end = request.point.and_then(|point| request.line.char_indices().nth(point)).map(|(at, _)| at);
     let words = shell::split(&request.line[..end.unwrap_or(request.line.len())]);
@@ -61,7 +63,7 @@ pub fn answer(request: Request<'_>) -> Vec<String> {
     let texts: Vec<String> = words.iter().skip(1).map(|word| word.text.clone()).collect();
     let kept = request.word.and_then(|word| last.raw.strip_suffix(word)).map(shell::unquote).unwrap_or_default();
     let mut found: Vec<String> = candidates(&texts).into_iter().map(|(candidate, _)| candidate).collect();
-    // zsh takes a blank at the end for the end of the word, and half a name is worse than none
+    // zsh drops a trailing space, and a truncated name is worse than no candidate.
     found.retain(|candidate| request.style != Style::Split || !candidate.ends_with(' '));
     let parts =
         found.into_iter().map(|candidate| candidate.strip_prefix(&*kept).map(str::to_owned).unwrap_or(candidate));
@@ -76,7 +78,8 @@ pub fn answer(request: Request<'_>) -> Vec<String> {
     parts.map(quote).collect()
 }
 
-/// What can stand in the place of the last of these words, which follow the program's name, each with what it is; sorted.
+/// Returns the sorted candidates for the last argument, each with a description. `typed` excludes
+/// the program name.
 pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
     let (last, done) = typed.split_last().map_or(("", &[][..]), |(last, done)| (last.as_str(), done));
     let mut path: Vec<&str> = Vec::new();
@@ -100,14 +103,14 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
     };
     let Ok(mut line) = line else { return Vec::new() };
     if begins {
-        // the beginning of a flag, unless flags are over
+        // Complete flag names, unless flag parsing has ended.
         if line.iter().any(|word| word == "--") {
             return Vec::new();
         }
         line.push("--".into());
     }
     names::ASKED.set(asked(&line));
-    // clap has two dashes, and the value in the flag's own word
+    // clap expects two dashes and `--flag=value` in a single argument.
     let word = line.last().map(|word| word.to_string_lossy().into_owned()).unwrap_or_default();
     let before = word.strip_suffix(last).unwrap_or_default().to_owned();
     line.insert(0, OsString::new());
@@ -116,7 +119,7 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
     let shown = |candidate: &CompletionCandidate| {
         let text = candidate.get_value().to_str()?.strip_prefix(&before)?;
         let about = candidate.get_help().map(ToString::to_string).unwrap_or_default();
-        // a name with a line end or the like cannot be told to a shell
+        // Names with control characters cannot be passed to the shell.
         let fits = text.starts_with(last) && !text.contains(char::is_control) && text != ".";
         fits.then(|| (text.to_owned(), summary(&about)))
     };
@@ -126,7 +129,7 @@ pub fn candidates(typed: &[String]) -> Vec<(String, String)> {
     found
 }
 
-/// What the flags of a line say about the agent.
+/// Extracts the API connection flags from a partial command line.
 fn asked(line: &[OsString]) -> tribune_client::Overrides {
     let command = <Api>::augment_args(clap::Command::new("")).no_binary_name(true).ignore_errors(true);
     let known = |word: &&OsString| {
@@ -140,7 +143,7 @@ fn asked(line: &[OsString]) -> tribune_client::Overrides {
     api.unwrap_or_default().overrides()
 }
 
-/// The first sentence of a description, without its full stop.
+/// Returns the first sentence of a help text, without its period.
 fn summary(help: &str) -> String {
     let text = help.replace('\n', " ");
     let end = text.find(". ").unwrap_or(text.len());
@@ -163,7 +166,7 @@ mod tests {
         assert_eq!(complete("tribune operator raft tr"), ["transfer-leader"]);
         assert_eq!(complete("tribune operator raft ").len(), 5);
         assert_eq!(complete("tribune nosuch "), Vec::<String>::new());
-        assert!(!complete("tribune ").contains(&"generate".to_string()), "what is hidden is not offered");
+        assert!(!complete("tribune ").contains(&"generate".to_string()), "hidden commands are not offered");
     }
 
     #[test]
@@ -185,7 +188,7 @@ mod tests {
         assert_eq!(complete("tribune kv get -separator "), Vec::<String>::new());
         let bash =
             Request { line: "tribune watch -type=key", word: Some("key"), style: Style::Quoted, ..Request::default() };
-        assert_eq!(answer(bash), ["key", "keyprefix"], "bash keeps what stands in front of the value");
+        assert_eq!(answer(bash), ["key", "keyprefix"], "bash preserves the text before the value");
     }
 
     #[test]
@@ -197,7 +200,7 @@ mod tests {
     #[test]
     fn the_agent_of_the_line_is_asked() {
         let line = ["--token=x", "--stale", "--datacenter=d", "--separator=y", "--", "--token=z"];
-        let asked = asked(&line.map(OsString::from));
-        assert_eq!((asked.token.as_deref(), asked.datacenter.as_deref()), (Some("x"), Some("d")));
+        let overrides = asked(&line.map(OsString::from));
+        assert_eq!((overrides.token.as_deref(), overrides.datacenter.as_deref()), (Some("x"), Some("d")));
     }
 }

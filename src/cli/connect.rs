@@ -1,32 +1,34 @@
-//! From the flags of a command to a client of the agent.
+//! Builds an API client from a command's flags.
 
 use crate::flags::{Api, Group};
 use crate::{Context, Exit};
 use tribune_client::{Client, Settings};
 
-/// The client that most commands use; a bad address, token or CA file reads `Error connecting to Consul agent: ...`.
+/// Creates the API client for a command.
 ///
 /// # Errors
-/// The settings make no client (`spec/cli.md` 7.1).
+/// Returns `Error connecting to Consul agent: ...` if the address, token file or CA file is invalid
+/// (`spec/cli.md` 7.1).
 pub fn connect<S: Group, T: Group>(cx: &Context, api: &Api<S, T>) -> Result<Client, Exit> {
     connect_saying(cx, api, "Error connecting to Consul agent")
 }
 
-/// [`connect`] with another beginning of the error text.
+/// Like [`connect`], but prefixes errors with `failure`.
 ///
 /// # Errors
-/// As [`connect`].
+/// Fails in the same cases as [`connect`].
 pub fn connect_saying<S: Group, T: Group>(cx: &Context, api: &Api<S, T>, failure: &str) -> Result<Client, Exit> {
     settings(cx, api).and_then(Client::new).map_err(|error| Exit::error(format!("{failure}: {error}")))
 }
 
-/// Address, token, TLS and tenancy from flags and environment; tells of unreadable variables on stderr.
+/// Resolves the address, token, TLS and tenancy settings from flags and the environment. Warns
+/// about invalid variables on stderr.
 ///
 /// # Errors
-/// An unknown address scheme or an unreadable token file.
+/// Returns an error if the address scheme is unknown or the token file is unreadable.
 pub fn settings<S: Group, T: Group>(cx: &Context, api: &Api<S, T>) -> Result<Settings, String> {
     let settings = Settings::resolve(api.overrides(), &|name| std::env::var(name).ok())?;
-    // The reference reads its defaults twice, and so warns twice.
+    // Consul loads its defaults twice, so it prints each warning twice.
     for warning in settings.warnings.iter().flat_map(|warning| [warning, warning]) {
         let time = chrono::Local::now().format("%Y-%m-%dT%H:%M:%S%.3f%z");
         cx.error(format!("{time} [WARN]  consul-api: {warning}"));

@@ -1,4 +1,4 @@
-//! Arguments that name data: `@file`, `-` for stdin, or the text itself (`spec/cli.md` 6).
+//! Data arguments: `@file`, `-` for stdin, or a literal value (`spec/cli.md` 6).
 
 use std::ffi::OsStr;
 use std::io::Read;
@@ -8,7 +8,7 @@ use tribune_client::os_text;
 /// Loads a type 1 argument, byte for byte.
 ///
 /// # Errors
-/// `Failed to read file: open <path>: ...`, `Failed to read stdin: ...`.
+/// Returns an error if the file or stdin cannot be read.
 pub fn load(argument: &OsStr) -> Result<Vec<u8>, String> {
     match argument.as_bytes() {
         b"-" => read_stdin(),
@@ -20,7 +20,7 @@ pub fn load(argument: &OsStr) -> Result<Vec<u8>, String> {
 /// Loads a type 2 argument: the path of a file, or `-` for stdin.
 ///
 /// # Errors
-/// As [`load`], and for an empty one.
+/// Returns an error if the argument is empty, or if the file or stdin cannot be read.
 pub fn load_file(argument: &str) -> Result<Vec<u8>, String> {
     match argument {
         "" => Err("must specify a file path or '-' for stdin".to_owned()),

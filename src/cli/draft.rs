@@ -1,5 +1,5 @@
-//! Files that commands write: complete and on the disk before they have their name, and never in the place of something that
-//! is no plain file.
+//! Atomic file output. Content is written to a temporary file, synced, and then renamed into place.
+//! Special files such as FIFOs and devices are written to, never replaced.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Seek, Write};
@@ -7,28 +7,28 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
-/// Links that are followed one after another.
+/// Maximum number of symlinks to follow.
 const LINKS: usize = 40;
 
 /// Where the content goes when it is complete.
 #[derive(Debug)]
 enum Target {
     Stdout,
-    /// A FIFO, a device, or whatever else takes bytes.
+    /// A FIFO, device or other special file.
     Stream(PathBuf),
-    /// A file of its own beside the one that it will be.
+    /// A temporary file and the path in the same directory that it is renamed to.
     File(NamedTempFile, PathBuf),
 }
 
-/// Content that is not where it belongs yet. Dropping it leaves everything as it was.
+/// Output that has not been published yet. Dropping it leaves the destination unchanged.
 #[derive(Debug)]
 pub struct Draft {
-    /// To write to, and to read again before [`Draft::publish`].
+    /// The temporary file, which can be written and read back before [`Draft::publish`].
     pub file: File,
     place: Target,
 }
 
-/// The file that a name leads to. Links are followed, so that they stay links.
+/// Resolves symlinks, so that the target is replaced and the link is preserved.
 fn target(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..LINKS {
@@ -40,17 +40,19 @@ fn target(path: &Path) -> io::Result<PathBuf> {
     Err(nix::errno::Errno::ELOOP.into())
 }
 
-/// True for names of the standard output and its like, which may lead to a plain file that others write to as well.
+/// Returns true for paths such as `/dev/stdout`, which may resolve to a regular file that other
+/// processes also write to.
 fn is_device(path: &Path) -> bool {
     ["/dev", "/proc"].iter().any(|folder| path.starts_with(folder))
 }
 
 impl Draft {
-    /// A draft for a file, `-` for the standard output. Only its owner can read what is new, with `keep` also what replaces a
-    /// file that others could read.
+    /// Starts writing to `path`, or to stdout for `-`. The file gets mode 0600, unless
+    /// `preserve_mode` is set and it replaces an existing file, whose mode and owner it then
+    /// inherits.
     ///
     /// # Errors
-    /// A directory has that name, or the folder cannot be written to.
+    /// Returns an error if `path` is a directory or its parent is not writable.
     pub fn new(path: &Path, keep: bool) -> io::Result<Draft> {
         let found = match fs::metadata(path) {
             _ if path == Path::new("-") => return Ok(Draft { file: tempfile::tempfile()?, place: Target::Stdout }),
@@ -68,22 +70,23 @@ impl Draft {
         let draft = tempfile::Builder::new().prefix(&name).tempfile_in(folder)?;
         if let Some(found) = found {
             use std::os::unix::fs::MetadataExt;
-            // only root can give files away; for others it is their own already
+            // Only root can change the owner; other users already own the file.
             let _ = std::os::unix::fs::fchown(draft.as_file(), Some(found.uid()), Some(found.gid()));
         }
         draft.as_file().set_permissions(Permissions::from_mode(mode))?;
         Ok(Draft { file: draft.reopen()?, place: Target::File(draft, path) })
     }
 
-    /// True when the content is for a reader at the other end: other texts belong on stderr then.
+    /// Returns true if the content goes to a stream, in which case messages belong on stderr.
     pub fn is_stream(&self) -> bool {
         !matches!(self.place, Target::File(..))
     }
 
-    /// Puts the content where it belongs, after all of it is on the disk.
+    /// Syncs the content and moves it into place, or copies it to the stream.
     ///
     /// # Errors
-    /// The disk is full, the reader is gone, and the like; a file that was there is then as it was.
+    /// Returns I/O errors, such as a full disk or a closed pipe. An existing file is left
+    /// unchanged.
     pub fn publish(mut self) -> io::Result<()> {
         let mut copy = |to: &mut dyn Write| {
             self.file.rewind()?;
@@ -102,10 +105,10 @@ impl Draft {
     }
 }
 
-/// Writes a whole file by way of a draft.
+/// Writes a file atomically.
 ///
 /// # Errors
-/// As [`Draft::new`] and [`Draft::publish`].
+/// Returns the errors of [`Draft::new`] and [`Draft::publish`].
 pub fn write(path: &Path, content: &[u8], keep: bool) -> io::Result<()> {
     let mut draft = Draft::new(path, keep)?;
     draft.file.write_all(content)?;
@@ -119,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_file_appears_when_it_is_complete_and_links_stay_links() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("temporary directory");
         let path = |name: &str| folder.path().join(name);
         let mode = |name: &str| fs::metadata(path(name)).expect("exists").permissions().mode() & 0o777;
         fs::write(path("old"), "old").expect("written");
@@ -129,7 +132,7 @@ mod tests {
         let mut draft = Draft::new(&path("link"), true).expect("a draft");
         draft.file.write_all(b"half").expect("written");
         drop(draft);
-        assert_eq!(fs::read_to_string(path("old")).expect("reads"), "old", "nothing has happened");
+        assert_eq!(fs::read_to_string(path("old")).expect("reads"), "old", "the old content is unchanged");
         for name in ["link", "dangling"] {
             write(&path(name), b"new", true).expect("writes");
             assert!(fs::symlink_metadata(path(name)).expect("exists").is_symlink(), "{name}");
@@ -138,13 +141,13 @@ mod tests {
         assert_eq!((mode("old"), mode("new")), (0o640, 0o600));
         write(&path("old"), b"secret", false).expect("writes");
         assert_eq!(mode("old"), 0o600);
-        assert_eq!(fs::read_dir(folder.path()).expect("reads").count(), 4, "no draft is left behind");
+        assert_eq!(fs::read_dir(folder.path()).expect("reads").count(), 4, "no temporary file is left behind");
     }
 
     #[test]
     fn what_is_no_plain_file_is_written_to_or_refused() {
-        let folder = tempfile::tempdir().expect("a folder");
-        assert_eq!(write(folder.path(), b"x", false).expect_err("a folder").kind(), ErrorKind::IsADirectory);
+        let folder = tempfile::tempdir().expect("temporary directory");
+        assert_eq!(write(folder.path(), b"x", false).expect_err("a directory").kind(), ErrorKind::IsADirectory);
         let fifo = folder.path().join("fifo");
         nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::S_IRWXU).expect("a FIFO");
         let reader = std::thread::spawn({

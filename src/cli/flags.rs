@@ -1,4 +1,4 @@
-//! Flags that many commands share, and values as Go reads them (`spec/cli.md` 2 and 4).
+//! Flags shared by many commands, and Go-compatible value parsers (`spec/cli.md` 2 and 4).
 
 use clap::{Args, ValueHint};
 use serde::Serialize;
@@ -9,17 +9,17 @@ use crate::names::{Known, one_of};
 use crate::output::json;
 use crate::{Context, Exit};
 
-/// Where the agent is and who asks.
+/// Flags for the agent's address, TLS and the ACL token.
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "HTTP API Options")]
 pub struct Agent {
-    /// File with the CA certificates (PEM) that the agent's certificate must lead to.
+    /// CA file (PEM) used to verify the agent's certificate.
     #[arg(long, env = "CONSUL_CACERT", value_hint = ValueHint::AnyPath)]
     ca_file: Option<String>,
-    /// Directory with files of CA certificates (PEM).
+    /// Directory of CA files (PEM) used to verify the agent's certificate.
     #[arg(long, env = "CONSUL_CAPATH", value_hint = ValueHint::DirPath)]
     ca_path: Option<String>,
-    /// Certificate (PEM) to show to an agent that verifies its clients; needs -client-key.
+    /// Client certificate (PEM) for mTLS. Requires -client-key.
     #[arg(long, env = "CONSUL_CLIENT_CERT", value_hint = ValueHint::AnyPath)]
     client_cert: Option<String>,
     /// Key (PEM) of the certificate given with -client-cert.
@@ -29,25 +29,26 @@ pub struct Agent {
     /// HTTPS too), or unix:///path/to/socket. The default is http://127.0.0.1:8500.
     #[arg(long, env = "CONSUL_HTTP_ADDR", value_name = "ADDRESS")]
     http_addr: Option<String>,
-    /// Name that the agent's TLS certificate must carry, also sent as SNI.
+    /// Server name used for SNI and to verify the agent's certificate.
     #[arg(long, env = "CONSUL_TLS_SERVER_NAME", value_name = "NAME")]
     tls_server_name: Option<String>,
-    /// ACL token of the request. Without one the agent uses its own default token.
+    /// ACL token for the request. Defaults to the agent's default token.
     #[arg(long, env = "CONSUL_HTTP_TOKEN")]
     pub token: Option<String>,
-    /// File that holds the ACL token of the request; wins over -token.
+    /// File that contains the ACL token. Takes precedence over -token.
     #[arg(long, env = "CONSUL_HTTP_TOKEN_FILE", value_hint = ValueHint::AnyPath)]
     token_file: Option<String>,
 }
 
-/// Who answers.
+/// Flags that select the datacenter and consistency mode.
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "HTTP API Options")]
 pub struct Server {
-    /// Datacenter that answers the request; the agent's own by default.
+    /// Datacenter to query. Defaults to the agent's own.
     #[arg(long, add = Known::Datacenters.completer())]
     pub datacenter: Option<String>,
-    /// Let any server answer a read, not only the leader: faster, but the answer may be out of date. Writes ignore it.
+    /// Allow any server to serve reads, not only the leader. This is faster, but results may be
+    /// stale. Has no effect on writes.
     #[arg(long)]
     pub stale: bool,
 }
@@ -55,24 +56,24 @@ pub struct Server {
 /// Namespace and partition.
 #[derive(Args, Clone, Default)]
 pub struct Tenancy {
-    /// Namespace of the request; `default` is the only one here.
+    /// Namespace of the request. Only `default` is supported.
     #[arg(long, env = "CONSUL_NAMESPACE")]
     namespace: Option<String>,
     #[command(flatten)]
     partition: Partition,
 }
 
-/// The partition alone.
+/// The partition flag, for commands without namespaces.
 #[derive(Args, Clone, Default)]
 pub struct Partition {
-    /// Admin partition of the request; `default` is the only one here.
+    /// Admin partition of the request. Only `default` is supported.
     #[arg(long, env = "CONSUL_PARTITION")]
     partition: Option<String>,
 }
 
-/// A group of flags that say something about requests; `()` is none.
+/// An optional group of API flags. `()` is the empty group.
 pub trait Group: Args {
-    /// Puts what was given into the settings of the client.
+    /// Copies the flags into the client's settings.
     fn fill(&self, _settings: &mut Overrides) {}
 }
 
@@ -97,22 +98,22 @@ impl Group for Partition {
     }
 }
 
-/// What commands that speak to an agent have in common. Most take all of it.
+/// The flags of commands that call the HTTP API. The type parameters select the optional groups.
 #[derive(Args, Clone, Default)]
 pub struct Api<S: Group = Server, T: Group = Tenancy> {
-    /// Where the agent is and who asks.
+    /// Address, TLS and token flags.
     #[command(flatten)]
     pub agent: Agent,
-    /// Who answers.
+    /// Datacenter and consistency flags.
     #[command(flatten)]
     pub server: S,
-    /// Where things belong.
+    /// Namespace and partition flags.
     #[command(flatten)]
     pub tenancy: T,
 }
 
 impl<S: Group, T: Group> Api<S, T> {
-    /// What the flags say about the agent and who asks.
+    /// Returns the client settings that the flags override.
     pub fn overrides(&self) -> Overrides {
         let agent = self.agent.clone();
         let mut settings = Overrides {
@@ -133,7 +134,7 @@ impl<S: Group, T: Group> Api<S, T> {
 }
 
 impl Server {
-    /// Parameters of a read that honours `-stale`.
+    /// Returns the query parameters for a read that honors `-stale`.
     pub fn params(&self) -> Params {
         Params::new().with_if(self.stale, "stale", "")
     }
@@ -148,10 +149,10 @@ pub struct Format {
 }
 
 impl Format {
-    /// Prints what was found as JSON, if that is asked for: true then.
+    /// Prints `found` as JSON if that format is selected, and returns whether it did.
     ///
     /// # Errors
-    /// `Unknown format: <f>`.
+    /// Returns an error if the format is unknown.
     pub fn json<T: Serialize + ?Sized>(&self, cx: &Context, found: &T) -> Result<bool, Exit> {
         match self.format.as_str() {
             "pretty" => return Ok(false),
@@ -165,24 +166,24 @@ impl Format {
 /// A flag's `key=value`.
 pub type Pair = (String, String);
 
-/// Reads `key=value`.
+/// Parses `key=value`.
 ///
 /// # Errors
-/// There is no `=`.
+/// Returns an error if there is no `=`.
 pub fn pair(text: &str) -> Result<Pair, String> {
     let (key, value) = text.split_once('=').ok_or_else(|| format!("Missing \"=\" value in argument: {text}"))?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// The pairs of a flag; a later key replaces an earlier one.
+/// Collects pairs into a map. The last value for a key wins.
 pub fn map(pairs: &[Pair]) -> BTreeMap<String, String> {
     pairs.iter().cloned().collect()
 }
 
-/// Refuses words where none belong.
+/// Rejects positional arguments.
 ///
 /// # Errors
-/// There are some.
+/// Returns an error if there are any.
 pub fn no_words(words: &[String]) -> Result<(), Exit> {
     match words.len() {
         0 => Ok(()),
@@ -190,21 +191,22 @@ pub fn no_words(words: &[String]) -> Result<(), Exit> {
     }
 }
 
-/// The value of a flag that says which of many are meant. Left out, it means all.
+/// Parses the value of a selector flag, which matches everything when omitted.
 ///
 /// # Errors
-/// It is empty: the unset variable of a script must not mean all.
+/// Returns an error if the value is empty, so that an unset shell variable does not select
+/// everything.
 pub fn chosen(text: &str) -> Result<String, String> {
     match text {
-        "" => Err("it is empty; leave the flag out to mean all".to_owned()),
+        "" => Err("must not be empty; omit the flag to select everything".to_owned()),
         text => Ok(text.to_owned()),
     }
 }
 
-/// A boolean, as `strconv.ParseBool` reads it.
+/// Parses a boolean like Go's `strconv.ParseBool`.
 ///
 /// # Errors
-/// It is none.
+/// Returns an error if the value is not a boolean.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -213,13 +215,14 @@ pub fn parse_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// What Go says about a text that is no value of the flag's type.
+/// Go's message for a flag value that does not parse.
 const NO_VALUE: &str = "parse error";
 
-/// A number, as `strconv.ParseUint(text, 0, 64)` reads it: with `0x`, `0o`, `0b` or a zero in front, `_` between digits then.
+/// Parses a number like Go's `strconv.ParseUint(text, 0, 64)`. It may have a `0x`, `0o`, `0b` or
+/// `0` prefix, in which case `_` may separate digits.
 ///
 /// # Errors
-/// It is none, or does not fit.
+/// Returns an error if the value is malformed or out of range.
 pub fn parse_uint(text: &str) -> Result<u64, String> {
     let lower = text.to_ascii_lowercase();
     let (base, digits) = match lower.as_bytes() {
@@ -237,10 +240,10 @@ pub fn parse_uint(text: &str) -> Result<u64, String> {
     u64::from_str_radix(&digits, base).map_err(|_| "value out of range".to_owned())
 }
 
-/// [`parse_uint`] with a sign.
+/// Like [`parse_uint`], with an optional sign.
 ///
 /// # Errors
-/// As [`parse_uint`].
+/// Returns an error if the value is malformed or out of range.
 pub fn parse_int(text: &str) -> Result<i64, String> {
     let negative = text.starts_with('-');
     let magnitude = i128::from(parse_uint(text.strip_prefix(['-', '+']).unwrap_or(text))?);

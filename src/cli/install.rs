@@ -1,5 +1,5 @@
-//! `-autocomplete-install` and `-autocomplete-uninstall`: a line in the rc file of each shell that the user has
-//! (`spec/cli.md` 1).
+//! `-autocomplete-install` and `-autocomplete-uninstall`: edits the rc file of each of the user's
+//! shells (`spec/cli.md` 1).
 
 use crate::draft;
 use std::fs;
@@ -7,16 +7,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use tribune_client::os_text;
 
-/// A shell's file and what belongs into it.
+/// A shell's rc file and the completion setup to put in it.
 struct Target {
     file: PathBuf,
     /// The lines to add, or the whole content.
     text: String,
-    /// The folder of a shell for which the file holds nothing else.
+    /// The shell's configuration directory, if the file contains only our completion (fish).
     folder: Option<PathBuf>,
 }
 
-/// Shells whose files exist below `home`.
+/// Returns a target for each shell that is configured under `home`.
 fn targets(home: &Path, program: &str, binary: &str) -> Vec<Target> {
     let mut targets = Vec::new();
     if let Some(file) = [".bashrc", ".bash_profile"].iter().map(|name| home.join(name)).find(|file| file.exists()) {
@@ -40,7 +40,7 @@ fn targets(home: &Path, program: &str, binary: &str) -> Vec<Target> {
 }
 
 impl Target {
-    /// What the file holds; it may be in any encoding.
+    /// Reads the file as bytes, since it may have any encoding.
     fn content(&self) -> Result<Vec<u8>, String> {
         match fs::read(&self.file) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.failure("open", &error)),
@@ -48,7 +48,7 @@ impl Target {
         }
     }
 
-    /// The line that tells whether it is installed.
+    /// Returns the line whose presence means that completion is installed.
     fn mark(&self) -> &[u8] {
         self.text.trim_end().lines().last().unwrap_or_default().as_bytes()
     }
@@ -94,15 +94,17 @@ impl Target {
     }
 }
 
-/// The lines of a text, without their ends.
+/// Splits bytes into lines, without line terminators.
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.strip_suffix(b"\n").unwrap_or(text).split(|byte| *byte == b'\n')
 }
 
-/// Installs or removes completion for all shells of the user whose home this is; texts and files are the reference's.
+/// Installs or removes completion for all shells configured under `home`. Messages and files match
+/// Consul's.
 ///
 /// # Errors
-/// There are no shells, or `N error(s) occurred:` with a line each.
+/// Returns an error if no shell is found, or `N error(s) occurred:` followed by one line per
+/// failure.
 pub fn change(install: bool, home: &Path, program: &str, binary: &str) -> Result<(), String> {
     let targets = targets(home, program, binary);
     if targets.is_empty() {
@@ -119,7 +121,7 @@ pub fn change(install: bool, home: &Path, program: &str, binary: &str) -> Result
     Err(format!("{count} occurred:\n{list}\n"))
 }
 
-/// Home directory of the user who runs this, by the user database.
+/// Returns the current user's home directory from the user database.
 pub fn home() -> PathBuf {
     let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
     user.map_or_else(|| PathBuf::from("/"), |user| user.dir)

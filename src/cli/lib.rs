@@ -1,4 +1,10 @@
-//! The command tree: one file a command, one table of commands, flags that clap reads in Go's spelling, tables and JSON on stdout, errors on stderr.
+//! Tribune's command-line interface, compatible with Consul's.
+//!
+//! Each command is one file under [`commands`] that defines a [`Command`] and a clap flags struct
+//! that implements [`Run`]. The table [`commands::ALL`] drives dispatch, help, shell completion and
+//! man pages. Flags use Go's single-dash syntax and are translated for clap. A command prints
+//! tables or JSON to stdout through its [`Context`], and fails by returning an [`Exit`], whose
+//! message goes to stderr.
 
 pub mod command;
 pub mod commands;
@@ -30,7 +36,7 @@ pub fn run(args: Vec<OsString>) -> i32 {
     let program = name.map_or_else(|| "tribune".to_string(), |name| name.to_string_lossy().into_owned());
     let cx = Context::stdio(program);
     if let Some(line) = std::env::var("COMP_LINE").ok().filter(|line| !line.is_empty()) {
-        // bash and zsh call with the program's name, the word and the one before it
+        // bash and zsh pass the program name, the current word and the previous word.
         let word = args.get(2).map(|word| word.to_string_lossy());
         let request = complete::Request {
             line: &line,
@@ -44,7 +50,8 @@ pub fn run(args: Vec<OsString>) -> i32 {
     dispatch(&cx, args.get(1..).unwrap_or_default())
 }
 
-/// What the words before and around the command ask for (`spec/cli.md` 1).
+/// The top-level parse of a command line: global flags, the command and its arguments
+/// (`spec/cli.md` 1).
 #[derive(derive_more::Debug, Default)]
 struct Request<'a> {
     help: bool,
@@ -90,13 +97,14 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The words that may belong to a command's name: up to the first that is empty, has a space or starts with a dash.
+/// Returns the leading arguments that can be part of a command name, stopping at one that is empty,
+/// contains a space or starts with a dash.
 fn command_words(words: &[OsString]) -> Vec<String> {
     let texts = words.iter().map(|word| word.to_string_lossy().into_owned());
     texts.take_while(|word| !word.is_empty() && !word.contains(' ') && !word.starts_with('-')).collect()
 }
 
-/// The longest registered command whose words begin `words`.
+/// Returns the command with the longest path that is a prefix of `args`.
 fn find(words: &[String]) -> Option<&'static Command> {
     let begins = |command: &&&'static Command| {
         command.path.len() <= words.len() && command.path.iter().zip(words).all(|(a, b)| a == b)
@@ -146,14 +154,15 @@ fn dispatch(cx: &Context, words: &[OsString]) -> i32 {
     }
 }
 
-/// What is said about words that name no command: `words` stand behind those of the group `path`.
+/// Returns the error message for an unknown command. `args` are the arguments after the group
+/// `path`.
 fn unknown(program: &str, path: &[&str], words: &[OsString]) -> String {
     let mut name: Vec<_> = path.iter().map(|word| (*word).to_owned()).collect();
     name.extend(command_words(words));
     let name = name.join(" ");
     let is_absent = |(absent, _): &&(&str, &str)| name == *absent || name.starts_with(&format!("{absent} "));
     if let Some((absent, instead)) = commands::ABSENT.iter().find(is_absent) {
-        return format!("{program} does not have the command '{absent}' of Consul. {instead}");
+        return format!("{program} does not implement Consul's '{absent}' command. {instead}");
     }
     let group = commands::tree(program, path).no_binary_name(true);
     let said = command::parse_names(group, words);
@@ -183,8 +192,8 @@ fn execute(cx: &Context, command: &Command, words: &[OsString]) -> i32 {
         cx.error(&message);
         if NOBODY.iter().any(|reason| message.trim_end().ends_with(reason)) {
             cx.error(format!(
-                "Nobody listens there. '{0} agent -dev' starts an agent for trying things out; for one elsewhere, set -http-addr or \
-                 CONSUL_HTTP_ADDR.",
+                "No agent is listening at that address. Start a development agent with '{0} agent -dev', or set -http-addr or \
+                 CONSUL_HTTP_ADDR to reach another one.",
                 cx.program
             ));
         }
@@ -195,7 +204,7 @@ fn execute(cx: &Context, command: &Command, words: &[OsString]) -> i32 {
     exit.code
 }
 
-/// Ends of messages about an address that no agent listens at.
+/// Suffixes of error messages that mean no agent is listening.
 const NOBODY: [&str; 2] = ["connect: connection refused", "connect: no such file or directory"];
 
 /// Returns when the command receives SIGINT, SIGTERM, SIGHUP or SIGQUIT.
@@ -264,7 +273,7 @@ mod tests {
             (
                 &["resource", "list"],
                 127,
-                "tribune does not have the command 'resource' of Consul. All that it does in the community edition is to export \
+                "tribune does not implement Consul's 'resource' command. In the community edition it only exports \
                  services: use 'services export'.\n",
             ),
         ];
@@ -287,7 +296,7 @@ mod tests {
         assert!(out.contains("CONSUL_CACERT]\n"), "{out}");
         assert!(out.contains("\n  -separator <STRING>\n     ") && out.contains("[default: /]\n"), "{out}");
         assert!(out.ends_with("\n") && !out.ends_with("\n\n") && !out.contains("ignored"));
-        assert!(outcome(&["agent", "-h"]).1.contains("\n  -server\n"), "a boolean is its name alone");
+        assert!(outcome(&["agent", "-h"]).1.contains("\n  -server\n"), "boolean flags show no value");
     }
 
     #[test]

@@ -1,21 +1,22 @@
-//! Manual pages, made from the table of commands by clap_mangen: one for the program and one for each command.
+//! Generates man pages from the command table with `clap_mangen`: one for the program and one per
+//! command.
 
 use crate::{Command, commands};
 use chrono::{DateTime, Utc};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
-/// Variables that every command with client flags reads, beside those of the flags.
+/// Environment variables that all API commands read, in addition to those of their flags.
 const CLIENT_ENVIRONMENT: &[(&str, &str)] = &[
     ("CONSUL_HTTP_AUTH", "User and password for HTTP basic authentication, separated by a colon."),
     ("CONSUL_HTTP_SSL", "true selects HTTPS when the address names no scheme."),
     ("CONSUL_HTTP_SSL_VERIFY", "false accepts any certificate of the agent."),
 ];
 
-/// What the program is, on its own page.
+/// The summary on the program's own page.
 const ABOUT: &str = "Service registry, health checks, key/value store and service mesh, compatible with Consul";
 
-/// A command's name and rows of a section.
+/// A command name and the rows it adds to a section.
 type Rows = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// Variables that single commands read.
@@ -25,10 +26,10 @@ const ENVIRONMENT: &[Rows] = &[
         &[
             (
                 "NOTIFY_SOCKET",
-                "Set by systemd for services of the type notify: where readiness, reloads and the end are told.",
+                "Set by systemd for Type=notify services. The agent reports readiness, reloads and shutdown on this socket.",
             ),
-            ("DOCKER_HOST", "Docker daemon of Docker checks; its socket in /var/run is the default."),
-            ("PATH", "Where commands of script checks are found."),
+            ("DOCKER_HOST", "Docker daemon used for Docker checks. Defaults to the socket in /var/run."),
+            ("PATH", "Search path for script checks."),
         ],
     ),
     ("lock", &[("SHELL", "Shell that runs the child; /bin/sh by default.")]),
@@ -41,7 +42,7 @@ const FILES: &[Rows] = &[
         "",
         &[
             ("~/.bashrc, ~/.bash_profile, ~/.zshrc", "Changed by -autocomplete-install and -autocomplete-uninstall."),
-            ("~/.config/fish/completions", "Folder of the file that -autocomplete-install writes for fish."),
+            ("~/.config/fish/completions", "Directory where -autocomplete-install writes the fish completion."),
         ],
     ),
     (
@@ -49,7 +50,7 @@ const FILES: &[Rows] = &[
         &[
             (
                 "/etc/{program}.d",
-                "Configuration, where a package puts it; an agent reads only what -config-file and -config-dir name.",
+                "Configuration directory used by packages. An agent reads only the paths given with -config-file and -config-dir.",
             ),
             ("data_dir", "The state of the agent, and of the cluster on a server; see -data-dir."),
         ],
@@ -62,8 +63,8 @@ const EXIT_STATUS: &[Rows] = &[
     (
         "agent",
         &[
-            ("0", "The agent left the cluster, or was asked to stop without leaving."),
-            ("1", "It could not start, or was stopped by an interrupt."),
+            ("0", "The agent left the cluster, or was stopped without leaving."),
+            ("1", "The agent failed to start, or was stopped by an interrupt."),
         ],
     ),
     ("exec", &[("2", "The command failed on a node, or a node did not finish it.")]),
@@ -75,16 +76,16 @@ fn rows<'a>(table: &'a [Rows], name: &str) -> impl Iterator<Item = &'a (&'static
     table.iter().filter(move |(command, _)| *command == name).flat_map(|(_, rows)| rows.iter())
 }
 
-/// The day of `SOURCE_DATE_EPOCH`, as builds that can be repeated set it, or today.
+/// Returns the date from `SOURCE_DATE_EPOCH`, for reproducible builds, or the current date.
 pub fn date() -> DateTime<Utc> {
     let epoch = std::env::var("SOURCE_DATE_EPOCH").ok().and_then(|text| text.parse().ok());
     epoch.and_then(|seconds| DateTime::from_timestamp(seconds, 0)).unwrap_or_else(Utc::now)
 }
 
-/// File names and texts of all pages.
+/// Returns the file name and content of every page.
 ///
 /// # Errors
-/// None: texts take everything.
+/// Does not fail in practice, since the pages are rendered into memory.
 pub fn pages(program: &str, date: DateTime<Utc>) -> std::io::Result<Vec<(String, String)>> {
     let all = std::iter::once(None).chain(commands::ALL.iter().copied().map(Some));
     all.map(|command| {
@@ -93,7 +94,7 @@ pub fn pages(program: &str, date: DateTime<Utc>) -> std::io::Result<Vec<(String,
     .collect()
 }
 
-/// Name of a command's page.
+/// Returns the name of a command's page.
 fn name(program: &str, path: &[&str]) -> String {
     [&[program], path].concat().join("-")
 }
@@ -102,7 +103,7 @@ fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::i
     let path = command.map_or(&[][..], |command| command.path);
     let (page, called) = (name(program, path), path.join(" "));
     let tree = commands::tree(program, path).display_name(&page).subcommand_help_heading("COMMANDS");
-    // the program's help has no sentence about itself, its page needs one: whatis and apropos show it
+    // The top-level help has no summary, but whatis and apropos need one.
     let tree = if command.is_some() { tree } else { tree.about(ABOUT) };
     let usage = command.map_or("Usage: {program} [--version] [--help] <command> [<args>]", |command| command.usage);
     let usage = usage.replace("{program}", program);
@@ -115,7 +116,7 @@ fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::i
     man.render_title(&mut text)?;
     man.render_name_section(&mut text)?;
     let mut roff = Roff::new();
-    // long names leave lines that cannot be stretched
+    // Left-align, because lines with long names cannot be justified.
     roff.control("ad", ["l"]).control("SH", ["SYNOPSIS"]).control("nf", []);
     let synopsis = usage.split("\n\n").next().unwrap_or_default().lines();
     for line in synopsis {
@@ -140,12 +141,12 @@ fn page(program: &str, command: Option<&Command>, date: DateTime<Utc>) -> std::i
     let parent = name(program, path.split_last().map_or(&[][..], |(_, parent)| parent));
     roff.text([bold(if command.is_some() { parent } else { name(program, &["agent"]) }), roman("(1)")]);
     roff.to_writer(&mut text)?;
-    // flags are written with one dash, and one preamble is enough
+    // Use single-dash flags, and emit the preamble only once.
     let text = String::from_utf8_lossy(&text).replace(r"\fB\-\-", r"\fB\-");
     Ok(format!("{PREAMBLE}{}", text.replace(PREAMBLE, "")))
 }
 
-/// What every part of a page begins with: the apostrophe.
+/// The roff apostrophe definition that `clap_mangen` emits before every section.
 const PREAMBLE: &str = ".ie \\n(.g .ds Aq \\(aq\n.el .ds Aq '\n";
 
 fn section<'a>(

@@ -1,6 +1,7 @@
-//! What values can be: fixed choices, or names that the agent knows.
+//! Completion of flag values, from fixed choices or from names fetched from the agent.
 //!
-//! Completion must never be in the way: without an answer within [`PATIENCE`] there are no candidates, and nothing is said.
+//! Completion must never block the shell. If the agent does not respond within [`LOOKUP_TIMEOUT`],
+//! there are no candidates and no error is printed.
 
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use serde_json::Value as Json;
@@ -10,63 +11,64 @@ use std::sync::mpsc;
 use std::time::Duration;
 use tribune_client::{Client, Overrides, Params, Path, Settings};
 
-/// Longest wait for the agent. A shell, the start of this program and the wait together stay below 100 ms.
+/// Time limit for the lookup. Together with shell and program startup, it stays below 100 ms.
 pub const PATIENCE: Duration = Duration::from_millis(50);
 
 thread_local! {
-    /// What the flags of the line that is being completed say about the agent; completers get only the word.
+    /// The API flags of the line being completed. They are stored here because completers receive
+    /// only the current word.
     pub static ASKED: RefCell<Overrides> = RefCell::default();
 }
 
-/// Names that an agent knows.
+/// A kind of name that can be fetched from the agent for completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// Keys, folder by folder.
+    /// KV keys, one path segment at a time.
     Keys,
-    /// Ids of the agent's own services.
+    /// IDs of the agent's own services.
     ServiceIds,
     /// Services of the catalog.
     Services,
     /// Nodes of the catalog.
     Nodes,
-    /// Members of the pool.
+    /// Gossip members.
     Members,
     /// Datacenters.
     Datacenters,
-    /// Node ids of the servers.
+    /// Node IDs of the servers.
     PeerIds,
     /// Addresses of the servers.
     PeerAddresses,
     /// Names of recent events.
     Events,
-    /// Accessor ids of tokens.
+    /// Accessor IDs of tokens.
     Tokens,
-    /// Ids of policies.
+    /// IDs of policies.
     PolicyIds,
     /// Names of policies.
     PolicyNames,
-    /// Ids of roles.
+    /// IDs of roles.
     RoleIds,
     /// Names of roles.
     RoleNames,
     /// Names of auth methods.
     AuthMethods,
-    /// Ids of binding rules.
+    /// IDs of binding rules.
     BindingRules,
     /// Names of templated policies.
     Templates,
-    /// Names of other clusters.
+    /// Names of cluster peers.
     Peers,
 }
 
 impl Known {
-    /// Completes a value with these names.
+    /// Returns a completer that offers these names.
     pub fn completer(self) -> ArgValueCompleter {
         ArgValueCompleter::new(move |typed: &OsStr| candidates(&self.ask(&typed.to_string_lossy()), typed))
     }
 
-    /// Asks the agent that flags and environment name. The question runs in a thread of its own, which is left behind when time
-    /// is up: finding an address or reading certificates can take longer than anybody wants to wait.
+    /// Fetches the names from the agent. The request runs on its own thread, which is abandoned on
+    /// timeout, because resolving the address or loading certificates can block.
     fn ask(self, typed: &str) -> Vec<String> {
         let (asked, typed) = (ASKED.take(), typed.to_owned());
         let (send, receive) = mpsc::channel();
@@ -75,7 +77,7 @@ impl Known {
     }
 }
 
-/// Completes a value with fixed choices; others are the command's to refuse.
+/// Returns a completer that offers fixed choices. It does not validate the value.
 pub fn one_of(choices: &'static [&'static str]) -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| candidates(choices, typed))
 }
@@ -93,13 +95,13 @@ fn answer(known: Known, asked: Overrides, typed: &str) -> Option<Vec<String>> {
     let answer: Json = runtime.block_on(client.get(path, params.with("stale", ""))).ok()?;
     let mut names = names(known, &answer);
     if matches!(known, Known::Keys) && typed.starts_with('/') {
-        // keys are written without a leading slash, and one that is typed is dropped by the commands
+        // Keys are stored without a leading slash, but the commands accept one.
         names.iter_mut().for_each(|name| name.insert(0, '/'));
     }
     Some(names)
 }
 
-/// Path and parameters of a lookup.
+/// Returns the path and query parameters of a lookup.
 fn question(known: Known, typed: &str) -> (Path, Params) {
     let path = match known {
         Known::Keys => {
@@ -125,7 +127,7 @@ fn question(known: Known, typed: &str) -> (Path, Params) {
     (path.into(), Params::new())
 }
 
-/// The names in an answer.
+/// Extracts the names from a response.
 fn names(known: Known, answer: &Json) -> Vec<String> {
     let text = |value: &Json| value.as_str().map(str::to_owned);
     let field = |list: &Json, name: &str| -> Vec<String> {

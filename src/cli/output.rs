@@ -1,28 +1,28 @@
-//! Columns and JSON as the reference prints them (`spec/cli.md` 5).
+//! Table and JSON output in Consul's formats (`spec/cli.md` 5).
 
 use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use std::borrow::Cow;
 
-/// A text without what a terminal would obey; lines and tabs stay.
+/// Removes control characters other than newline and tab, to prevent terminal escape injection.
 pub fn harmless(text: &str) -> Cow<'_, str> {
     let is_obeyed = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
     if text.contains(is_obeyed) { Cow::Owned(text.replace(is_obeyed, "")) } else { Cow::Borrowed(text) }
 }
 
-/// Layout A: two blanks between columns.
+/// Formats a table in layout A, with two spaces between columns.
 pub fn columns(rows: &[Vec<String>]) -> String {
     table(rows, 2)
 }
 
-/// Layout B: six blanks between columns.
+/// Formats a table in layout B, with six spaces between columns.
 pub fn wide_columns(rows: &[Vec<String>]) -> String {
     table(rows, 6)
 }
 
-/// Left-aligned columns with `gap` blanks between them. The last cell of a row is not padded, but an empty one keeps the
-/// blanks in front of it. No newline at the end.
+/// Formats left-aligned columns `gap` spaces apart, without a trailing newline. The last cell of a
+/// row is not padded, but the padding before an empty last cell is preserved.
 fn table(rows: &[Vec<String>], gap: usize) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
@@ -42,7 +42,7 @@ fn table(rows: &[Vec<String>], gap: usize) -> String {
     text.collect::<Vec<_>>().join("\n")
 }
 
-/// JSON as Go prints it: indented (or compact with an empty `indent`), with `<`, `>` and `&` escaped.
+/// Serializes JSON like Go, escaping `<`, `>` and `&`. An empty `indent` gives compact output.
 pub fn json(value: &impl Serialize, indent: &str) -> String {
     let mut text = Vec::new();
     let written = if indent.is_empty() {
@@ -65,14 +65,14 @@ pub fn json(value: &impl Serialize, indent: &str) -> String {
     text.chars().map(escaped).collect()
 }
 
-/// Sorted `k=v` pairs joined by a separator.
+/// Formats a map as sorted `k=v` pairs joined by `separator`.
 pub fn pairs<'a>(map: impl IntoIterator<Item = (&'a String, &'a String)>, separator: &str) -> String {
     let mut pairs: Vec<String> = map.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
     pairs.sort();
     pairs.join(separator)
 }
 
-/// An RFC 3339 time as Go prints it: `2026-11-20 22:30:15.518294723 +0000 UTC`.
+/// Reformats an RFC 3339 time like Go: `2026-11-20 22:30:15.518294723 +0000 UTC`.
 pub fn time(text: &str) -> String {
     match text.strip_suffix('Z') {
         Some(utc) => format!("{} +0000 UTC", utc.replacen('T', " ", 1)),

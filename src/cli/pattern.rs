@@ -1,8 +1,8 @@
-//! Regular expressions of arguments, refused in Go's words.
+//! Compiles regular expression arguments, with Go's error messages.
 
 use regex::Regex;
 
-/// What the compiler says, and Go's words for it; the text in back quotes is what Go points at.
+/// Maps error messages of the `regex` crate to Go's.
 const WORDS: [(&str, &str); 4] = [
     ("unclosed character class", "missing closing ]"),
     ("unclosed group", "missing closing )"),
@@ -13,7 +13,7 @@ const WORDS: [(&str, &str); 4] = [
 /// Compiles a pattern.
 ///
 /// # Errors
-/// `error parsing regexp: <reason>: <pattern>`.
+/// Returns `error parsing regexp: <reason>: <pattern>` if the pattern is invalid.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
     Regex::new(pattern).map_err(|error| {
         let text = error.to_string();

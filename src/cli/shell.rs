@@ -1,22 +1,23 @@
-//! Words as a shell reads and writes them: quotes and backslashes.
+//! Shell word splitting, quoting and unquoting, for completion.
 
 /// A word of a command line that is being typed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Word {
-    /// What it means.
+    /// The unquoted value.
     pub text: String,
-    /// What was typed.
+    /// The word as typed.
     pub raw: String,
     /// The quote that is still open at its end.
     pub open: Option<char>,
 }
 
-/// Splits a line at its blanks. The last word is the one under the cursor, empty behind a blank.
+/// Splits a line at unquoted whitespace. The last word is the one under the cursor, and is empty
+/// after trailing whitespace.
 pub fn split(line: &str) -> Vec<Word> {
     let mut words = vec![Word::default()];
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
-        let word = words.last_mut().expect("there is always one");
+        let word = words.last_mut().expect("the list is never empty");
         if letter.is_whitespace() && word.open.is_none() {
             if !word.raw.is_empty() {
                 words.push(Word::default());
@@ -48,12 +49,12 @@ pub fn split(line: &str) -> Vec<Word> {
     words
 }
 
-/// What a word means.
+/// Removes quotes and escapes from a word.
 pub fn unquote(raw: &str) -> String {
     split(raw).pop().unwrap_or_default().text
 }
 
-/// A text as it must be typed behind the quote that is open, or behind none.
+/// Escapes `text` for insertion after the `open` quote, or outside quotes.
 pub fn quote(text: &str, open: Option<char>) -> String {
     match open {
         Some('\'') => text.replace('\'', "'\\''"),
@@ -64,7 +65,8 @@ pub fn quote(text: &str, open: Option<char>) -> String {
     }
 }
 
-/// A text for a shell that splits at blanks before it unquotes: in the quotes of C when it is more than plain.
+/// Quotes `text` without literal spaces, using `$'...'` if needed, for shells that split at spaces
+/// before unquoting.
 pub fn without_blanks(text: &str) -> String {
     if quote(text, None) == text {
         return text.to_owned();
@@ -106,7 +108,7 @@ mod tests {
 
     #[test]
     fn what_is_quoted_means_what_it_was() {
-        for text in ["plain/key", "with blank", "it's $HOME", "a\"b\\c`d", "ümläut;&|<>(){}[]*?!~#"] {
+        for text in ["plain/key", "with space", "it's $HOME", "a\"b\\c`d", "ümläut;&|<>(){}[]*?!~#"] {
             assert_eq!(unquote(&quote(text, None)), text);
             assert_eq!(unquote(&format!("'{}'", quote(text, Some('\'')))), text);
             assert_eq!(unquote(&format!("\"{}\"", quote(text, Some('"')))), text);

@@ -1,5 +1,5 @@
-//! Go's spelling of flags (`spec/cli.md` 2) in words that clap understands: one or two dashes, a value behind `=` or as the
-//! next word, no flags behind the first word that is none.
+//! Translates Go's flag syntax (`spec/cli.md` 2) for clap: flags take one or two dashes, a value
+//! follows `=` or is the next argument, and flag parsing stops at the first positional argument.
 
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction, Command};
@@ -10,10 +10,11 @@ use tribune_types::GoDuration;
 
 use crate::flags::{parse_bool, parse_int, parse_uint};
 
-/// The words behind a command's name as clap wants them: every flag with its value in one word, `--` in front of the rest.
+/// Rewrites a command's arguments for clap: each flag becomes one `--name=value` argument, and `--`
+/// precedes the positional arguments.
 ///
 /// # Errors
-/// A word is no flag, a value is missing, there are more words than the command takes; in Go's words.
+/// Returns Go's message for bad flag syntax, a missing value or too many arguments.
 pub fn for_clap(command: &Command, words: &[OsString]) -> Result<Vec<OsString>, String> {
     let mut done = Vec::new();
     let mut rest = words;
@@ -47,7 +48,7 @@ pub fn for_clap(command: &Command, words: &[OsString]) -> Result<Vec<OsString>, 
     Ok(done)
 }
 
-/// The name of a flag whose value is the next word.
+/// Returns the flag's name if it takes the next argument as its value.
 fn takes_word<'a>(command: &'a Command, body: &[u8]) -> Option<&'a str> {
     let flag = command.get_arguments().find(|arg| {
         let names = arg.get_long().into_iter().chain(arg.get_all_aliases().into_iter().flatten());
@@ -56,15 +57,15 @@ fn takes_word<'a>(command: &'a Command, body: &[u8]) -> Option<&'a str> {
     flag.get_long().filter(|_| !holds::<bool>(flag))
 }
 
-/// True for flags with values of a type.
+/// Returns whether the flag's value has type `T`.
 fn holds<T: 'static>(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == TypeId::of::<T>()
 }
 
-/// A flag as Go has it: numbers and booleans are spelled its way, a boolean's value only stands behind `=`, and what is not
-/// given is the zero of its type.
+/// Gives a flag Go's semantics: Go's syntax for numbers and booleans, boolean values only after
+/// `=`, and the type's zero value as the default.
 pub fn as_in_go(arg: Arg) -> Arg {
-    // which variable counts is decided where the settings of the client are made
+    // Environment variables are applied later, when the client settings are resolved.
     let arg = arg.env(Resettable::Reset);
     if arg.is_positional() {
         return arg;
@@ -86,7 +87,7 @@ pub fn as_in_go(arg: Arg) -> Arg {
     if left_out { arg.required(false).default_value(zero) } else { arg }
 }
 
-/// A flag as people are told of it: a boolean is its name alone.
+/// Adjusts a flag for help output, where a boolean is shown without a value.
 pub fn plain(arg: Arg) -> Arg {
     if holds::<bool>(&arg) { arg.action(ArgAction::SetTrue) } else { arg }
 }
@@ -145,12 +146,12 @@ mod tests {
 
     #[test]
     fn flags_end_at_the_first_other_word() {
-        let words = |words: &[&str]| parsed(words).expect("valid").words;
-        assert_eq!(words(&["a", "-detailed"]), ["a", "-detailed"]);
-        assert_eq!(words(&["-", "x"]), ["-", "x"]);
-        assert_eq!(words(&["--", "-detailed"]), ["-detailed"]);
-        assert_eq!(words(&["--", "--", "x"]), ["--", "x"]);
-        assert_eq!(words(&["", "x"]), ["", "x"]);
+        let positionals = |words: &[&str]| parsed(words).expect("valid").words;
+        assert_eq!(positionals(&["a", "-detailed"]), ["a", "-detailed"]);
+        assert_eq!(positionals(&["-", "x"]), ["-", "x"]);
+        assert_eq!(positionals(&["--", "-detailed"]), ["-detailed"]);
+        assert_eq!(positionals(&["--", "--", "x"]), ["--", "x"]);
+        assert_eq!(positionals(&["", "x"]), ["", "x"]);
         assert_eq!(parsed(&["-separator", "-x", "k"]).expect("valid").separator, "-x");
         assert_eq!(parsed(&["-separator", "--", "k"]).expect("valid").separator, "--");
         assert_eq!(parsed(&["-separator", "", "k"]).expect("valid").separator, "");

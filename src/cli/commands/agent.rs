@@ -1,4 +1,5 @@
-//! `agent`: flags to configuration sources, then the daemon runs until a signal (`spec/cli.md` 10).
+//! `agent`: turns flags into configuration sources and runs the daemon until it receives a signal
+//! (`spec/cli.md` 10).
 
 use crate::flags::Pair;
 use crate::names::one_of;
@@ -14,20 +15,21 @@ use tribune_types::GoDuration;
 /// Starts an agent.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["agent"],
-    "Runs a Consul agent",
+    "Runs a Tribune agent",
     "Usage: {program} agent [options]
 
-  Runs an agent in the foreground until it is interrupted. An agent stands for
-  one node of the cluster: it keeps the services of the node registered, runs
-  their checks and answers HTTP and DNS. With -server it also keeps a copy of
-  the cluster's state.",
+  Runs an agent in the foreground until it is interrupted. An agent represents
+  one node of the cluster: it registers the node's services, runs their health
+  checks and serves HTTP and DNS. With -server it also replicates the cluster
+  state.",
 );
 
-/// The ways into the agent. HTTP opens last: whoever gets an answer there may use the others too.
+/// The agent's frontends. HTTP starts last, so a client that reaches HTTP can rely on the others
+/// being up.
 static DOORS: [Frontend; 3] =
     [Frontend { name: "DNS", open: tribune_dns::open }, tribune_grpc::DOOR, tribune_http::DOOR];
 
-/// Flags, each with the configuration key that it sets where that has another name.
+/// Agent flags. A serde rename gives the configuration key where it differs from the flag name.
 #[derive(Args, Serialize)]
 pub struct Flags {
     #[command(flatten)]
@@ -41,11 +43,11 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "advertise_addr_wan")]
     advertise_wan: Option<String>,
-    /// Network (CIDR) that may call write endpoints of the agent. May be given several times.
+    /// Network (CIDR) that may call write endpoints of the agent. May be repeated.
     #[arg(long)]
     #[serde(rename = "http_config.allow_write_http_from")]
     allow_write_http_from: Vec<String>,
-    /// Second domain that the DNS interface answers for.
+    /// Alternate domain served by the DNS interface.
     #[arg(long)]
     alt_domain: Option<String>,
     /// Watch the configuration files and reload them when they change.
@@ -55,47 +57,47 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "bind_addr")]
     bind: Option<String>,
-    /// Let this server elect itself. For a single server only.
+    /// Let this server elect itself leader. Use on one server only.
     #[arg(long)]
     bootstrap: Option<bool>,
     /// Number of servers to wait for before the first election.
     #[arg(long)]
     bootstrap_expect: Option<i64>,
-    /// Largest output of a check on this agent, in bytes.
+    /// Maximum size of a check's output on this agent, in bytes.
     #[arg(long = "check_output_max_size")]
     check_output_max_size: Option<i64>,
     /// Addresses to bind for clients: DNS, HTTP, HTTPS and gRPC.
     #[arg(long)]
     #[serde(rename = "client_addr")]
     client: Option<String>,
-    /// Format of all configuration files whatever their extension: 'hcl' or 'json'.
+    /// Format of all configuration files, regardless of extension: 'hcl' or 'json'.
     #[arg(long, add = one_of(&["hcl", "json"]))]
     #[serde(skip)]
     config_format: String,
-    /// Directory that keeps the agent's state.
+    /// Directory in which the agent stores its state.
     #[arg(long, value_hint = ValueHint::DirPath)]
     data_dir: Option<String>,
     /// Datacenter of the agent.
     #[arg(long)]
     datacenter: Option<String>,
-    /// How long a blocking query waits when it does not say.
+    /// Default wait time of a blocking query.
     #[arg(long)]
     default_query_time: Option<GoDuration>,
-    /// Development mode: one server on the loopback address that keeps everything in memory.
+    /// Development mode: a single in-memory server on the loopback address.
     #[arg(long)]
     #[serde(skip)]
     dev: bool,
-    /// Use a random node id instead of one made from the host's own id.
+    /// Use a random node ID instead of deriving it from the host ID.
     #[arg(long)]
     disable_host_node_id: Option<bool>,
-    /// Do not keep the gossip keys in a file.
+    /// Do not persist the gossip keyring to a file.
     #[arg(long)]
     disable_keyring_file: Option<bool>,
     /// Port of the DNS interface.
     #[arg(long)]
     #[serde(rename = "ports.dns")]
     dns_port: Option<i64>,
-    /// Domain that the DNS interface answers for.
+    /// Domain served by the DNS interface.
     #[arg(long)]
     domain: Option<String>,
     /// Allow script checks from configuration files.
@@ -104,7 +106,7 @@ pub struct Flags {
     /// Allow script checks from configuration files and from the API.
     #[arg(long)]
     enable_script_checks: Option<bool>,
-    /// Key that encrypts gossip, in base64.
+    /// Gossip encryption key, base64-encoded.
     #[arg(long)]
     encrypt: Option<String>,
     /// Port of gRPC without TLS.
@@ -115,7 +117,7 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "ports.grpc_tls")]
     grpc_tls_port: Option<i64>,
-    /// Fragment of HCL configuration. May be given several times.
+    /// Fragment of HCL configuration. May be repeated.
     #[arg(long)]
     #[serde(skip)]
     hcl: Vec<String>,
@@ -127,12 +129,11 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "ports.https")]
     https_port: Option<i64>,
-    /// Address of an agent to join at start. Deprecated, use -retry-join. May be given several times.
+    /// Address of an agent to join at start. Deprecated, use -retry-join. May be repeated.
     #[arg(long)]
     #[serde(skip)]
     join: Vec<String>,
-    /// Address of a server of another datacenter to join at start. Deprecated, use -retry-join-wan. May be given several
-    /// times.
+    /// Address of a server of another datacenter to join at start. Deprecated, use -retry-join-wan. May be repeated.
     #[arg(long)]
     #[serde(skip)]
     join_wan: Vec<String>,
@@ -142,7 +143,7 @@ pub struct Flags {
     /// Write the log as JSON.
     #[arg(long)]
     log_json: Option<bool>,
-    /// Least level that is logged: TRACE, DEBUG, INFO, WARN or ERROR.
+    /// Minimum log level: TRACE, DEBUG, INFO, WARN or ERROR.
     #[arg(long, add = one_of(&["debug", "err", "info", "trace", "warn"]))]
     log_level: Option<String>,
     /// Size at which the log file is rotated, in bytes.
@@ -154,37 +155,37 @@ pub struct Flags {
     /// Number of rotated log files to keep.
     #[arg(long)]
     log_rotate_max_files: Option<i64>,
-    /// Longest time that a blocking query may wait.
+    /// Maximum wait time of a blocking query.
     #[arg(long)]
     max_query_time: Option<GoDuration>,
     /// Name of this node, unique in the cluster.
     #[arg(long)]
     #[serde(rename = "node_name")]
     node: Option<String>,
-    /// Id of this node, a UUID. Without one a random id is made and kept in the data directory.
+    /// UUID of this node. By default, a random ID is generated and stored in the data directory.
     #[arg(long)]
     node_id: Option<String>,
-    /// Metadata of this node as key:value. May be given several times.
+    /// Metadata of this node as key:value. May be repeated.
     #[arg(long, value_name = "KEY:VALUE", value_parser = colon_pair)]
     #[serde(serialize_with = "object")]
     node_meta: Vec<Pair>,
-    /// File that holds the agent's process id.
+    /// File to write the agent's PID to.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     pid_file: Option<String>,
-    /// Address of a mesh gateway of the primary datacenter. May be given several times.
+    /// Address of a mesh gateway of the primary datacenter. May be repeated.
     #[arg(long)]
     #[serde(rename = "primary_gateways")]
     primary_gateway: Vec<String>,
     /// Version of the gossip protocol.
     #[arg(long)]
     protocol: Option<i64>,
-    /// Version of the raft protocol.
+    /// Version of the Raft protocol.
     #[arg(long)]
     raft_protocol: Option<i64>,
-    /// (Enterprise-only) Receive the replicated data without a vote.
+    /// (Enterprise-only) Replicate data as a non-voting server.
     #[arg(long, alias = "non-voting-server")]
     read_replica: Option<bool>,
-    /// DNS server that answers for other domains. May be given several times.
+    /// Upstream DNS server for other domains. May be repeated.
     #[arg(long)]
     #[serde(rename = "recursors")]
     recursor: Vec<String>,
@@ -198,22 +199,22 @@ pub struct Flags {
     /// Time between attempts to join other datacenters.
     #[arg(long)]
     retry_interval_wan: Option<GoDuration>,
-    /// Address of an agent to join, tried until it works. May be given several times.
+    /// Address of an agent to join, with retries. May be repeated.
     #[arg(long)]
     retry_join: Vec<String>,
-    /// Address of a server of another datacenter to join, tried until it works. May be given several times.
+    /// Address of a server in another datacenter to join, with retries. May be repeated.
     #[arg(long)]
     retry_join_wan: Vec<String>,
-    /// Attempts to join before the agent gives up; 0 for no end.
+    /// Maximum number of join attempts; 0 for unlimited.
     #[arg(long)]
     retry_max: Option<i64>,
-    /// Attempts to join other datacenters before the agent gives up; 0 for no end.
+    /// Maximum number of WAN join attempts; 0 for unlimited.
     #[arg(long)]
     retry_max_wan: Option<i64>,
     /// (Enterprise-only) Network segment to join.
     #[arg(long)]
     segment: Option<String>,
-    /// Network (CIDR) whose addresses may take part in LAN gossip. May be given several times.
+    /// Network (CIDR) whose addresses may take part in LAN gossip. May be repeated.
     #[arg(long)]
     serf_lan_allowed_cidrs: Vec<String>,
     /// Address to bind for LAN gossip.
@@ -224,7 +225,7 @@ pub struct Flags {
     #[arg(long)]
     #[serde(rename = "ports.serf_lan")]
     serf_lan_port: Option<i64>,
-    /// Network (CIDR) whose addresses may take part in WAN gossip. May be given several times.
+    /// Network (CIDR) whose addresses may take part in WAN gossip. May be repeated.
     #[arg(long)]
     serf_wan_allowed_cidrs: Vec<String>,
     /// Address to bind for WAN gossip.
@@ -238,7 +239,7 @@ pub struct Flags {
     /// Run as a server.
     #[arg(long)]
     server: Option<bool>,
-    /// Port of the server RPC.
+    /// Server RPC port.
     #[arg(long)]
     #[serde(rename = "ports.server")]
     server_port: Option<i64>,
@@ -263,21 +264,21 @@ pub struct Flags {
     words: Vec<String>,
 }
 
-/// `-config-file` and `-config-dir`, in the order in which they were given: what is read later wins.
+/// `-config-file` and `-config-dir` in command-line order. Later files take precedence.
 #[derive(Default)]
 struct Files(Vec<PathBuf>);
 
-/// Names of the flags of [`Files`], what their values are and what they are for.
+/// Name, value hint and help text of each flag in [`Files`].
 const FILES: [(&str, ValueHint, &str); 2] = [
     (
         "config-dir",
         ValueHint::DirPath,
-        "Directory with configuration files; those ending in .hcl or .json are read in the order of their names. May be given several times",
+        "Directory of configuration files. Files ending in .hcl or .json are loaded in alphabetical order. May be repeated",
     ),
     (
         "config-file",
         ValueHint::AnyPath,
-        "Configuration file in HCL or JSON, told apart by its extension. May be given several times",
+        "Configuration file. The extension selects HCL or JSON. May be repeated",
     ),
 ];
 
@@ -310,7 +311,7 @@ impl FromArgMatches for Files {
     }
 }
 
-/// Reads `key:value`.
+/// Parses `key:value`.
 fn colon_pair(text: &str) -> Result<Pair, String> {
     let (key, value) = text.split_once(':').ok_or_else(|| format!("Missing \":\" value in argument: {text}"))?;
     Ok((key.to_owned(), value.to_owned()))
@@ -330,7 +331,7 @@ impl Run for Flags {
     }
 }
 
-/// `-config-format` as a format; `None` when it was not given.
+/// Parses `-config-format`. Returns `None` if the flag is unset.
 pub fn config_format(name: &str) -> Result<Option<Format>, String> {
     match name {
         "" => Ok(None),
@@ -341,7 +342,7 @@ pub fn config_format(name: &str) -> Result<Option<Format>, String> {
 }
 
 impl Flags {
-    /// The sources that the command line names.
+    /// Returns the configuration sources specified on the command line.
     fn sources(&self) -> Result<Load, String> {
         let mut load = Load {
             dev: self.dev,

@@ -1,4 +1,4 @@
-//! `debug`: records what an agent knows, counts and logs for a while (`spec/cli.md` 14.1).
+//! `debug`: captures an agent's state, metrics and logs into an archive (`spec/cli.md` 14.1).
 
 use super::operator::raft::list_peers;
 use crate::connect::connect;
@@ -19,44 +19,44 @@ use tribune_client::{Client, Method, Params, os_text};
 use tribune_types::GoDuration;
 use tribune_types::operator::RaftConfiguration;
 
-/// The command.
+/// The `debug` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["debug"],
     "Records a debugging archive for operators",
     "Usage: {program} debug [options]
 
-  Follows an agent for a while and records what it knows about itself, its
-  host and its cluster, its metrics, its log and, where the agent offers them,
-  its profiles. The result is an archive in the current directory; it is also
-  written when the command is interrupted.
+  Monitors an agent for a period and captures its configuration, host and
+  cluster information, metrics, logs and, if available, profiles. The archive
+  is written to the current directory, even if the command is interrupted.
 
       $ {program} debug
       $ {program} debug -duration=1m -interval=20s
       $ {program} debug -capture=metrics -capture=agent
 
-  Tokens and other secrets are left out by the agent, but look into the
-  archive before you give it away.",
+  The agent redacts tokens and other secrets, but review the archive before
+  sharing it.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Pack the files into one archive.
     #[arg(long, default_value = "true")]
     archive: bool,
-    /// What to record: metrics, logs, pprof, host, agent or members. All of it unless given. Can be given several times.
+    /// What to capture: metrics, logs, pprof, host, agent or members. Defaults to all. May be
+    /// repeated.
     #[arg(long)]
     capture: Vec<String>,
     /// How long to record.
     #[arg(long, default_value = "5m0s")]
     duration: GoDuration,
-    /// Time between two looks at what changes.
+    /// Interval between captures of dynamic data.
     #[arg(long, default_value = "30s")]
     interval: GoDuration,
-    /// Path of the archive, without its ending.
+    /// Path of the archive, without its extension.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     output: String,
-    /// Accepted for compatibility; what the log held before the start cannot be asked for.
+    /// Ignored; accepted for compatibility with Consul. Earlier logs cannot be retrieved.
     #[arg(long)]
     since: String,
     words: Vec<String>,
@@ -64,16 +64,16 @@ pub struct Flags {
     api: Api<(), ()>,
 }
 
-/// Everything that can be recorded, in the order in which it is named.
+/// All capture targets, in display order.
 const TARGETS: [&str; 6] = ["metrics", "logs", "pprof", "host", "agent", "members"];
-/// Shortest time between two looks.
+/// Minimum capture interval.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// Shortest recording.
+/// Minimum capture duration.
 const MIN_DURATION: Duration = Duration::from_secs(10);
-/// Added to the recording, so that the last interval is in it.
+/// Added to the duration so that the last interval is included.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The flags, checked, and what the agent said about itself.
+/// A capture: the validated flags and the agent's `/v1/agent/self` response.
 struct Recording<'a> {
     cx: &'a Context,
     client: Client,
@@ -83,11 +83,11 @@ struct Recording<'a> {
     targets: Vec<String>,
     folder: PathBuf,
     archive: bool,
-    /// The agent gives profiles of itself, and they are wanted.
+    /// Whether profiles were requested and the agent provides them.
     profiles: bool,
 }
 
-/// Profiles can be had when debugging is on or ACLs guard it, from agents that have any.
+/// Returns whether the agent serves pprof profiles, which requires `enable_debug` or ACLs.
 async fn has_profiles(client: &Client, own: &Value) -> bool {
     let on = |name: &str| own["DebugConfig"][name].as_bool() == Some(true);
     (on("EnableDebug") || on("ACLsEnabled"))
@@ -115,7 +115,7 @@ impl<'a> Recording<'a> {
         if targets.is_empty() {
             targets = TARGETS.map(str::to_owned).to_vec();
         }
-        // The old name of the list of members.
+        // `cluster` is the deprecated name of `members`.
         targets.iter_mut().filter(|target| *target == "cluster").for_each(|target| *target = "members".into());
         if let Some(unknown) = targets.iter().find(|target| !TARGETS.contains(&target.as_str())) {
             return Err(format!("target not found: {unknown}"));
@@ -147,7 +147,7 @@ impl<'a> Recording<'a> {
         self.own["Config"]["Version"].as_str().unwrap_or_default()
     }
 
-    /// Path of what is left at the end.
+    /// Returns the path of the final archive or directory.
     fn output(&self) -> PathBuf {
         if self.archive { with_ending(&self.folder) } else { self.folder.clone() }
     }
@@ -179,7 +179,7 @@ impl<'a> Recording<'a> {
         self.write(name, json(value, "\t"))
     }
 
-    /// What does not change while we look.
+    /// Captures the data that is collected only once.
     async fn capture_static(&self) -> Step {
         let mut errors = Vec::new();
         for (target, name, path) in
@@ -198,7 +198,7 @@ impl<'a> Recording<'a> {
             self.write_json("agent.json", &self.own)?;
         }
         if self.wants("members") {
-            // Not every agent may tell; the members are there without it.
+            // The Raft configuration is optional; the request may be denied.
             let raft: Result<RaftConfiguration, _> =
                 self.client.get("/v1/operator/raft/configuration", Params::new()).await;
             if let Ok(raft) = raft {
@@ -208,7 +208,7 @@ impl<'a> Recording<'a> {
         if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
     }
 
-    /// What is recorded for the whole time, all at once.
+    /// Captures the streaming targets concurrently for the whole duration.
     async fn capture_dynamic(&self) -> Step {
         let mut streams: Vec<std::pin::Pin<Box<dyn Future<Output = Step> + '_>>> = Vec::new();
         if self.wants("metrics") {
@@ -255,7 +255,7 @@ impl<'a> Recording<'a> {
         self.write(&name, answer.body)
     }
 
-    /// Heap and tasks at every interval.
+    /// Captures heap and goroutine profiles at every interval.
     async fn profiles(&self) -> Step {
         for number in 0.. {
             if self.interval * number > self.duration {
@@ -272,7 +272,7 @@ impl<'a> Recording<'a> {
         Ok(())
     }
 
-    /// Says that time passes.
+    /// Prints progress at every interval.
     async fn tell_intervals(&self) -> Step {
         let end = tokio::time::Instant::now() + self.duration + GRACE;
         for number in 0u32.. {
@@ -299,7 +299,7 @@ impl<'a> Recording<'a> {
         self.write_json("index.json", &index)
     }
 
-    /// Packs the folder and removes it.
+    /// Archives the directory and removes it.
     fn pack(&self) -> Result<(), std::io::Error> {
         let root = self.folder.file_name().map_or_else(|| self.folder.clone(), PathBuf::from);
         let partial = self.folder.with_file_name(format!(".{}.partial", root.display()));
@@ -344,7 +344,7 @@ impl Run for Flags {
     }
 }
 
-/// What is recorded (logs, configuration) is for the eyes of who records it.
+/// Creates an owner-only directory, since logs and configuration are sensitive.
 fn make_folder(path: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
@@ -353,19 +353,19 @@ fn make_file(path: &Path) -> std::io::Result<File> {
     File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
-/// `.tar.gz` behind the whole name.
+/// Appends `.tar.gz` without replacing an existing extension.
 fn with_ending(folder: &Path) -> PathBuf {
     let mut name = folder.as_os_str().to_owned();
     name.push(".tar.gz");
     PathBuf::from(name)
 }
 
-/// RFC 3339 with dashes for colons, as names of files have it.
+/// Formats a time for file names: RFC 3339 with dashes instead of colons.
 fn file_time<Z: chrono::TimeZone<Offset: std::fmt::Display>>(time: DateTime<Z>) -> String {
     time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true).replace(':', "-")
 }
 
-/// A time as Go prints it.
+/// Formats a time like Go's `Time.String`.
 fn go_time(time: DateTime<Utc>) -> String {
     let text = time.format("%Y-%m-%d %H:%M:%S%.9f").to_string();
     format!("{} +0000 UTC", text.trim_end_matches('0').trim_end_matches('.'))

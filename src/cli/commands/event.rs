@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use tribune_client::{Body, Path};
 
-/// The command.
+/// The `event` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["event"],
     "Fire a new event",
@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   given, a payload; filters choose the agents by node name, service and tag.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the event.

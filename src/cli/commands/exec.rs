@@ -1,4 +1,5 @@
-//! `exec`: runs a command on many agents, which meet under a prefix of keys (`spec/cli.md` 14.3, `spec/semantics.md` 19).
+//! `exec`: remote execution on many agents, coordinated through a KV prefix (`spec/cli.md` 14.3,
+//! `spec/semantics.md` 19).
 
 use crate::connect::connect;
 use crate::flags::{Api, Server, chosen};
@@ -15,13 +16,13 @@ use tribune_client::session::{Session, Wanted};
 use tribune_client::{Body, Client, Error, Params};
 use tribune_types::{Blob, GoDuration};
 
-/// The command.
+/// The `exec` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["exec"],
-    "Executes a command on Consul nodes",
+    "Executes a command on cluster nodes",
     "Usage: {program} exec [options] [-|command...]
 
-  Runs a command on the nodes of a datacenter and prints what it says there.
+  Runs a command on the nodes of a datacenter and prints their output.
   Regular expressions choose the nodes by name, service and tag. With the
   command '-' a script is read from standard input.
 
@@ -29,13 +30,13 @@ pub static COMMAND: Command = Command::new::<Flags>(
   disable_remote_exec = false.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Regular expression for node names.
     #[arg(long, value_parser = chosen, add = Known::Nodes.completer())]
     node: Option<String>,
-    /// Prefix of the keys over which the nodes are told and answer.
+    /// KV prefix used to distribute the job and collect results.
     #[arg(long, value_parser = chosen, default_value = "_rexec")]
     prefix: String,
     /// Regular expression for services that a node must run.
@@ -47,13 +48,14 @@ pub struct Flags {
     /// Regular expression for tags of such a service; needs -service.
     #[arg(long, value_parser = chosen)]
     tag: Option<String>,
-    /// Tell every step.
+    /// Print progress details.
     #[arg(long)]
     verbose: bool,
-    /// Silence after which the command ends; doubled while nodes are at work.
+    /// How long to wait without output before exiting; doubled while nodes are still running.
     #[arg(long, default_value = "2s")]
     wait: GoDuration,
-    /// Pause before the nodes are told, so that they can read from any server.
+    /// How long to wait for the job to replicate before firing the event, so that nodes can use
+    /// stale reads.
     #[arg(long, default_value = "200ms")]
     wait_repl: GoDuration,
     words: Vec<String>,
@@ -65,10 +67,10 @@ pub struct Flags {
 const TTL: Duration = Duration::from_secs(15);
 /// Time between renewals.
 const RENEWAL: Duration = Duration::from_secs(5);
-/// News that may wait to be printed.
+/// Capacity of the queue of updates waiting to be printed.
 const QUEUE: usize = 128;
 
-/// What the nodes are to run.
+/// The job specification that nodes read from the KV store.
 #[derive(Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Job {
@@ -104,18 +106,18 @@ impl Job {
     }
 }
 
-/// One thing that a node has told.
+/// A progress update from a node.
 #[derive(Debug, PartialEq)]
 enum News {
     Acknowledged(String),
     Heartbeat(String),
     Output(String, String),
     Exit(String, i32),
-    /// Told to the user as it is.
+    /// An error message to print verbatim.
     Trouble(String),
 }
 
-/// What a key under the job's folder is about.
+/// The meaning of a key under the job's prefix.
 #[derive(Debug, PartialEq)]
 enum Key<'a> {
     Job,
@@ -184,13 +186,13 @@ impl Running<'_> {
             end = self.with_session(&session, &folder, job) => end,
             () = crate::interrupted() => Err(Exit::code(1)),
         };
-        // What is left over ends with the session; the answers are known already.
+        // Cleanup is best effort: leftover keys are deleted with the session.
         let _ = self.client.kv_delete(&folder, Params::new().with("recurse", "")).await;
         let _ = session.end().await;
         end
     }
 
-    /// A session here, or on a server of another datacenter.
+    /// Creates a session on the local node, or on a server if the target datacenter is remote.
     async fn session(&self) -> Result<Session, Exit> {
         let field = |name: &str| self.own["Config"][name].as_str().unwrap_or_default();
         let (datacenter, local) =
@@ -230,7 +232,7 @@ impl Running<'_> {
         Ok(event["ID"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Prints what the nodes tell until they are done and silent.
+    /// Prints the nodes' updates until none arrives within the wait time.
     async fn collect(&self, folder: &str) -> Result<(), Exit> {
         let start = Instant::now();
         let (sender, mut news) = mpsc::channel(QUEUE);
@@ -264,15 +266,16 @@ impl Running<'_> {
         self.cx.output(format!("{exited} / {acknowledged} node(s) completed / acknowledged"));
         if acknowledged == 0 {
             self.cx.error(
-                "No node has taken the command. Agents take one with disable_remote_exec = false, and where -node, -service and \
-                 -tag fit them.",
+                "No node acknowledged the command. Agents must have disable_remote_exec = false and match -node, -service \
+                 and -tag.",
             );
         }
         self.tell(format!("Completed in {:.2} seconds", start.elapsed().as_secs_f64()));
         Exit::from_code(if failed || exited < acknowledged { 2 } else { 0 })
     }
 
-    /// Follows the folder and reports each key once; ends only with an error.
+    /// Watches the job's prefix with blocking queries and reports each key once. Returns only on
+    /// error.
     async fn read(&self, folder: &str, news: mpsc::Sender<News>) -> Error {
         let folder = format!("{folder}/");
         let wait = GoDuration(self.flags.wait.0.max(1_000_000)).to_string();
@@ -292,14 +295,14 @@ impl Running<'_> {
                     && let Some(told) = self.look(&folder, &key).await
                     && news.send(told).await.is_err()
                 {
-                    return Error::Other("nobody listens".into());
+                    return Error::Other("update channel closed".into());
                 }
                 seen.insert(key);
             }
         }
     }
 
-    /// What a key says.
+    /// Reads a key and converts it to an update.
     async fn look(&self, folder: &str, full: &str) -> Option<News> {
         let key = full.strip_prefix(folder).unwrap_or(full);
         let value = async || match self.client.kv_get(full, Params::new()).await {
@@ -326,7 +329,7 @@ impl Running<'_> {
     }
 }
 
-/// Every line of a text with the node in front; blanks at the end of the whole are left out.
+/// Prefixes every line with the node name and trims trailing whitespace.
 fn prefixed(mark: &str, node: &str, text: &str) -> String {
     let lines: Vec<String> = text.split('\n').map(|line| format!("{mark}{node}: {line}")).collect();
     lines.join("\n").trim_end_matches([' ', '\n']).to_owned()

@@ -1,4 +1,4 @@
-//! `force-leave`: a failed member is declared left (`spec/cli.md` 15).
+//! `force-leave`: moves a failed member to the `left` state (`spec/cli.md` 15).
 
 use crate::connect::connect;
 use crate::flags::{Api, Partition};
@@ -6,21 +6,21 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Params, Path};
 
-/// The command.
+/// The `force-leave` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["force-leave"],
     "Forces a member of the cluster to enter the \"left\" state",
     "Usage: {program} force-leave [options] name
 
-  Declares a member of the cluster as left. Meant for nodes that failed and
-  will not come back: the cluster stops trying to reach them. A member that
-  is alive after all joins again by itself.",
+  Marks a member of the cluster as left, so that the cluster stops trying to
+  reconnect to it. Use this for nodes that have failed permanently. A member
+  that is still alive rejoins automatically.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Remove the member from the list of members at once.
+    /// Remove the member from the member list immediately.
     #[arg(long)]
     prune: bool,
     /// Only in the WAN pool, where members are named NODE.DATACENTER.

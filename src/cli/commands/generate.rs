@@ -1,30 +1,30 @@
-//! `generate`: what packages and shells need. Not listed: users have no need of it.
+//! `generate`: a hidden command that writes completion scripts and man pages for packaging.
 
 use crate::{Command, Context, Exit, OrExit, Run, complete, man};
 use std::path::Path;
 use tribune_client::os_text;
 
-/// The command.
+/// The `generate` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["generate"],
     "Writes completion scripts and manual pages",
     "Usage: {program} generate completions|man DIR
 
-  Writes completion scripts for bash, zsh and fish, or the manual pages of the
-  program and of every command, to a directory. For packages; the files are
-  those of the name that the program is called by.
+  Writes completion scripts for bash, zsh and fish, or the man pages of all
+  commands, to a directory. Intended for packagers. The files are named after
+  the name that the program was invoked with.
 
       $ {program} generate completions completions
       $ {program} generate man man/man1",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     words: Vec<String>,
 }
 
-/// The completion scripts; they do nothing but ask this program.
+/// The completion scripts, which delegate to `generate candidates`.
 const SCRIPTS: [(&str, &str); 3] = [
     ("tribune.bash", include_str!("../../../completions/tribune.bash")),
     ("_tribune", include_str!("../../../completions/_tribune")),
@@ -45,7 +45,7 @@ impl Run for Flags {
             [what, folder] if what == "man" => {
                 (man::pages(&cx.program, man::date()).or_exit("Error writing pages")?, Path::new(folder))
             }
-            _ => return Err(Exit::usage("Expected what to write, and a directory")),
+            _ => return Err(Exit::usage("Expected 'completions' or 'man', and a directory")),
         };
         let failed =
             |path: &Path, error: std::io::Error| Exit::error(format!("{}: {}", path.display(), os_text(&error)));
@@ -59,8 +59,8 @@ impl Run for Flags {
     }
 }
 
-/// What scripts ask for: candidates for the last of these words, which stand behind the program's name, a line each, with
-/// what they are behind a tabulator.
+/// Prints completion candidates for the last argument, one per line, each with its description
+/// after a tab. The arguments exclude the program name.
 fn candidates(cx: &Context, words: &[String]) {
     let words = words.strip_prefix(&["--".to_owned()][..]).unwrap_or(words);
     for (candidate, about) in complete::candidates(words) {

@@ -1,4 +1,5 @@
-//! `health`: what is broken, why, since when, and what goes down with it.
+//! `health`: summarizes failing checks and configuration faults, with their causes, duration and
+//! impact.
 
 use crate::connect::connect;
 use crate::flags::{Api, Format, Server};
@@ -10,29 +11,28 @@ use tribune_types::name::is_same;
 use tribune_types::overview::{Affected, Fault, Overview, Problem, ServerSummary, ServiceHealth, StateCounts};
 use tribune_types::{ErrorKind, Timestamp};
 
-/// The command.
+/// The `health` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["health"],
-    "Tells what is broken, why and since when",
+    "Shows what is failing, why and since when",
     "Usage: {program} health [options] [SERVICE]
 
-  Tells whether the servers are well and what is broken in the datacenter:
-  every failing check with the first line of its output, since when it fails
-  and what it takes down, and what cannot work in the mesh and between
-  datacenters as it is set up. With the name of a service, only what
-  concerns it.
+  Shows the health of the servers and services in the datacenter. Lists every
+  failing check with the first line of its output, how long it has been
+  failing and the services it affects, as well as mesh and cross-datacenter
+  configuration that cannot work. With SERVICE, shows only that service.
 
       $ {program} health
       $ {program} health web
 
-  Ends with 2 when a check is critical or a server is not healthy, so that
-  scripts can wait for better times; warnings and maintenance do not count.
-  With the name of a service, only its own instances and their nodes do.
+  Exits with code 2 if a check is critical or a server is unhealthy, so that
+  scripts can wait for recovery. Warnings and maintenance mode do not count.
+  With SERVICE, only its instances and their nodes count.
 
       $ until {program} health web >/dev/null; do sleep 1; done",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(num_args = 0..=1, add = Known::Services.completer())]
@@ -47,7 +47,7 @@ impl Run for Flags {
     fn run(&self, cx: &Context) -> Result<(), Exit> {
         let client = connect(cx, &self.api)?;
         let (mut overview, has_leader) =
-            cx.block_on(read(&client, self.api.server.params())).or_exit("Error reading the health")?;
+            cx.block_on(read(&client, self.api.server.params())).or_exit("Error reading the health overview")?;
         if let Some(service) = self.words.first() {
             narrow(&mut overview, service)?;
         }
@@ -62,7 +62,8 @@ impl Run for Flags {
     }
 }
 
-/// The overview, and whether there is a leader: without one any server tells what was last known.
+/// Fetches the overview and whether there is a leader. Without a leader, falls back to a stale
+/// read.
 async fn read(client: &Client, params: Params) -> Result<(Overview, bool), Error> {
     let ask = async |params| client.send(Method::GET, "/v1/internal/ui/overview", params, None).await;
     let mut answer = ask(params.clone()).await?;
@@ -73,15 +74,15 @@ async fn read(client: &Client, params: Params) -> Result<(Overview, bool), Error
     Ok((answer.success()?.json()?, has_leader))
 }
 
-/// Leaves what concerns one service.
+/// Filters the overview down to one service.
 fn narrow(overview: &mut Overview, name: &str) -> Result<(), Exit> {
     overview.services.retain(|service| is_same(&service.name, name));
     let blames = |fault: &Fault| fault.services.iter().any(|service| is_same(service, name));
     overview.servers.iter_mut().for_each(|servers| servers.faults.retain(blames));
-    // others may want to use one that is not there
+    // A missing service can still be the subject of a fault, for example as an upstream.
     let is_wanted = overview.servers.as_ref().is_some_and(|servers| !servers.faults.is_empty());
     if overview.services.is_empty() && !is_wanted {
-        return Err(Exit::error(format!("Error! No service is called {name:?}, or your token may not see it")));
+        return Err(Exit::error(format!("Error! Service {name:?} does not exist, or your token cannot read it")));
     }
     let concerns = |problem: &Problem| problem.affects.iter().any(|affected| is_same(&affected.service, name));
     overview.problems.retain(concerns);
@@ -89,7 +90,7 @@ fn narrow(overview: &mut Overview, name: &str) -> Result<(), Exit> {
     Ok(())
 }
 
-/// The answer for people.
+/// Renders the human-readable report.
 fn page(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
     let mut page = Page { text: String::new(), now };
     page.servers(&overview.datacenter, overview.servers.as_ref(), has_leader);
@@ -105,7 +106,7 @@ fn page(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
         page.problem(problem);
     }
     let end = match (overview.more_problems, overview.problems.is_empty() && faults.is_empty()) {
-        (0, true) if has_leader => "Nothing is broken.".to_owned(),
+        (0, true) if has_leader => "No problems found.".to_owned(),
         (0, _) => String::new(),
         (more, _) => format!("and {more} more problems"),
     };
@@ -114,8 +115,8 @@ fn page(overview: &Overview, has_leader: bool, now: Timestamp) -> String {
     page.text.trim_end().to_owned()
 }
 
-/// Only a leader finds out how the servers are.
-const LAST_KNOWN: &str = " when one last led";
+/// Suffix for server health without a leader, since only the leader tracks it.
+const LAST_KNOWN: &str = " (last known state)";
 
 struct Page {
     text: String,
@@ -123,13 +124,14 @@ struct Page {
 }
 
 impl Page {
-    /// One line, whatever is registered and checks print.
+    /// Appends a line, stripping control characters from untrusted names and check output.
     fn line(&mut self, text: &str) {
         self.text.extend(text.chars().filter(|letter| !letter.is_control()));
         self.text.push('\n');
     }
 
-    /// `for 14 min` behind other words, when it is known.
+    /// Returns `prefix` and a duration such as `for 14 min`, or an empty string if `since` is
+    /// unknown.
     fn lasting(&self, words: &str, since: Timestamp) -> String {
         if since.is_zero() {
             return String::new();
@@ -146,17 +148,17 @@ impl Page {
 
     fn servers(&mut self, datacenter: &str, servers: Option<&ServerSummary>, has_leader: bool) {
         let known = servers.map(|ServerSummary { total, healthy, leader, leader_since, .. }| {
-            let leads = format!(", {leader} leads{}", self.lasting(" ", *leader_since));
+            let leads = format!(", {leader} is leader{}", self.lasting(" ", *leader_since));
             format!("{healthy} of {} healthy{}", count(*total, "server"), if has_leader { &leads } else { LAST_KNOWN })
         });
         let known =
-            known.unwrap_or_else(|| "nothing is known of the servers, or your token may not see them".to_owned());
+            known.unwrap_or_else(|| "server health is unavailable, or your token cannot read it".to_owned());
         self.line(&format!("{datacenter}: {known}"));
         let is_at_risk = |servers: &ServerSummary| servers.failure_tolerance < 1 && servers.healthy < servers.total;
         if !has_leader {
-            self.line("No server leads: nothing can be written, and what stands here may be old.");
+            self.line("No cluster leader: writes will fail, and this report may be stale.");
         } else if servers.is_some_and(is_at_risk) {
-            self.line("If another server fails, nothing can be written any more.");
+            self.line("If another server fails, the cluster will lose quorum and writes will fail.");
         }
     }
 
@@ -169,10 +171,10 @@ impl Page {
                 critical: all.critical + own.critical,
                 maintenance: all.maintenance + own.maintenance,
             });
-        let states = [(all.warning, "with a warning"), (all.critical, "critical"), (all.maintenance, "in maintenance")];
+        let states = [(all.warning, "with warnings"), (all.critical, "critical"), (all.maintenance, "in maintenance")];
         let mut text = format!("{} of {} healthy", all.passing + all.warning, count(all.total, "instance"));
         for (number, state) in states.iter().filter(|(number, _)| *number > 0) {
-            write!(text, ", {number} {state}").expect("a String takes all");
+            write!(text, ", {number} {state}").expect("writing to a String cannot fail");
         }
         self.line(&text);
         let paused = services.iter().flat_map(|service| service.reasons.iter().map(move |reason| (service, reason)));
@@ -183,7 +185,7 @@ impl Page {
     }
 
     fn problem(&mut self, problem: &Problem) {
-        let Problem { status, name, service, count: places, .. } = problem;
+        let Problem { status, name, service, count: check_count, .. } = problem;
         let subject = match (service.as_str(), problem.affects.first()) {
             ("", _) => name.clone(),
             (service, Some(Affected { down, total, .. })) => {
@@ -192,24 +194,24 @@ impl Page {
             (service, None) => format!("{service}: {name}"),
         };
         self.line(&format!("{status:8}  {subject}{}", self.lasting(", ", problem.since)));
-        for place in &problem.places {
-            let output = if place.output.is_empty() { "no output" } else { &place.output };
-            self.line(&format!("          {}: {output}", place.node));
+        for check in &problem.places {
+            let output = if check.output.is_empty() { "no output" } else { &check.output };
+            self.line(&format!("          {}: {output}", check.node));
         }
-        if *places > problem.places.len() {
-            self.line(&format!("          and {} more places", places - problem.places.len()));
+        if *check_count > problem.places.len() {
+            self.line(&format!("          and {} more checks", check_count - problem.places.len()));
         }
         if service.is_empty() && !problem.affects.is_empty() {
             let affected = |one: &Affected| format!("{} {} of {}", one.service, one.down, one.total);
             let mut affected: Vec<String> = problem.affects.iter().map(affected).collect();
             affected.extend((problem.more_affected > 0).then(|| format!("{} more services", problem.more_affected)));
-            let verb = if status == "critical" { "takes down" } else { "concerns" };
+            let verb = if status == "critical" { "takes down" } else { "affects" };
             self.line(&format!("          {verb} {}", affected.join(", ")));
         }
     }
 }
 
-/// `1 server`, `3 servers`.
+/// Formats a count with a pluralized noun: `1 server`, `3 servers`.
 fn count(number: usize, thing: &str) -> String {
     format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
 }
@@ -236,7 +238,7 @@ mod tests {
         };
         let slow = Problem {
             status: "warning".into(),
-            name: "answers".into(),
+            name: "latency".into(),
             service: "web".into(),
             count: 2,
             places: vec![place("web-1", "")],
@@ -268,9 +270,9 @@ mod tests {
             services: vec![web],
             ..Overview::default()
         };
-        let expected = "dc1: 2 of 3 servers healthy, s1 leads for 2 days
-If another server fails, nothing can be written any more.
-2 of 4 instances healthy, 2 with a warning, 1 critical, 1 in maintenance
+        let expected = "dc1: 2 of 3 servers healthy, s1 is leader for 2 days
+If another server fails, the cluster will lose quorum and writes will fail.
+2 of 4 instances healthy, 2 with warnings, 1 critical, 1 in maintenance
 maintenance  web on web-9: a new disk
 
 fault     dc9 is unknown
@@ -280,9 +282,9 @@ critical  Disk usage, for 14 min
           db-1: [2Jfull
           takes down db 1 of 1, web 1 of 3
 
-warning   web, 2 of 3 instances: answers
+warning   web, 2 of 3 instances: latency
           web-1: no output
-          and 1 more places";
+          and 1 more checks";
         assert_eq!(page(&overview, true, now), expected);
         assert!(narrow(&mut overview.clone(), "nothing").is_err());
         overview.services.push(ServiceHealth { name: "db".into(), ..ServiceHealth::default() });
@@ -293,12 +295,12 @@ warning   web, 2 of 3 instances: answers
         }
         overview.problems.clear();
         let old = page(&overview, false, now);
-        assert!(old.starts_with("dc1: 2 of 3 servers healthy when one last led\nNo server leads"), "{old}");
+        assert!(old.starts_with("dc1: 2 of 3 servers healthy (last known state)\nNo cluster leader"), "{old}");
         overview.servers = None;
         for has_leader in [true, false] {
             let calm = page(&overview, has_leader, now);
-            assert_eq!(calm.contains("No server leads"), !has_leader, "{calm}");
-            assert_eq!(calm.ends_with("Nothing is broken."), has_leader, "{calm}");
+            assert_eq!(calm.contains("No cluster leader"), !has_leader, "{calm}");
+            assert_eq!(calm.ends_with("No problems found."), has_leader, "{calm}");
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use std::collections::BTreeMap;
 use tribune_client::Params;
 
-/// The command.
+/// The `info` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["info"],
     "Provides debugging information for operators.",
@@ -15,7 +15,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   Prints the statistics of the agent, by section.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

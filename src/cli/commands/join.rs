@@ -1,20 +1,20 @@
-//! `join`: the agent contacts members of a cluster (`spec/cli.md` 15).
+//! `join`: joins the agent to a cluster (`spec/cli.md` 15).
 
 use crate::connect::connect;
 use crate::flags::{Api, Partition};
 use crate::{Command, Context, Exit, Run};
 use tribune_client::{Params, Path};
 
-/// The command.
+/// The `join` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["join"],
-    "Tell Consul agent to join cluster",
+    "Joins the agent to a cluster",
     "Usage: {program} join [options] address ...
 
   Makes a running agent join a cluster through at least one of its members.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Join the servers of another datacenter over the WAN.

@@ -1,4 +1,4 @@
-//! `keygen`: a key for gossip encryption.
+//! `keygen`: generates a gossip encryption key.
 
 use crate::{Command, Context, Exit, Run};
 use base64::Engine;
@@ -16,7 +16,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   proper format that the agent expects.",
 );
 
-/// It takes none.
+/// This command has no flags.
 #[derive(clap::Args)]
 pub struct Flags {}
 

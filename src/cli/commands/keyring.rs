@@ -1,4 +1,4 @@
-//! `keyring`: keys of gossip encryption (`spec/cli.md` 17).
+//! `keyring`: manages gossip encryption keys (`spec/cli.md` 17).
 
 use crate::connect::connect;
 use crate::flags::Api;
@@ -9,21 +9,21 @@ use tribune_client::{Body, Method, Params};
 use tribune_types::secret::hidden;
 use tribune_types::value::null_default;
 
-/// The command.
+/// The `keyring` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["keyring"],
     "Manages gossip layer encryption keys",
     "Usage: {program} keyring [options]
 
-  Lists the keys of gossip encryption, installs and removes them, and says
-  which one encrypts. To rotate: -install the new key, -use it, -remove the
-  old one. Every action reaches the LAN and WAN pools of all datacenters and
-  must be sent to a server.
+  Lists, installs and removes gossip encryption keys, and sets the primary key.
+  To rotate keys, -install the new key, -use it, then -remove the old one.
+  Every action applies to the LAN and WAN pools of all datacenters and must be
+  sent to a server.
 
-  The exit code is 1 when a node did not answer or reports a failure.",
+  The exit code is 1 if a node did not respond or reported a failure.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Key to add; it is not used for encryption yet.
@@ -32,19 +32,19 @@ pub struct Flags {
     /// List the keys and how many nodes have them.
     #[arg(long)]
     list: bool,
-    /// List the keys that encrypt.
+    /// List the primary keys, which are used for encryption.
     #[arg(long)]
     list_primary: bool,
-    /// Only the pools of the server's own datacenter; with -list.
+    /// With -list, query only the local datacenter.
     #[arg(long)]
     local_only: bool,
-    /// Nodes through which an answer is relayed, 0 to 5.
+    /// Number of nodes that relay each response, from 0 to 5.
     #[arg(long)]
     relay_factor: i64,
-    /// Key to remove; not the one that encrypts.
+    /// Key to remove. The primary key cannot be removed.
     #[arg(long)]
     remove: String,
-    /// Installed key that is to encrypt from now on.
+    /// Installed key to make the primary key.
     #[arg(long = "use")]
     primary: String,
     #[command(flatten)]

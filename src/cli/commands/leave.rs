@@ -1,20 +1,20 @@
-//! `leave`: the agent leaves its cluster and ends (`spec/cli.md` 15).
+//! `leave`: gracefully leaves the cluster and shuts the agent down (`spec/cli.md` 15).
 
 use crate::connect::connect;
 use crate::flags::Api;
 use crate::{Command, Context, Exit, OrExit, Run, help};
 use tribune_client::Params;
 
-/// The command.
+/// The `leave` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["leave"],
-    "Gracefully leaves the Consul cluster and shuts down",
+    "Gracefully leaves the cluster and shuts down",
     "Usage: {program} leave [options]
 
   Makes the agent leave the cluster gracefully and shut down.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     words: Vec<String>,

@@ -1,4 +1,5 @@
-//! `lock`: a child process that runs while a lock is held (`spec/cli.md` 19.1, `spec/semantics.md` 20).
+//! `lock`: runs a child process while holding a distributed lock (`spec/cli.md` 19.1,
+//! `spec/semantics.md` 20).
 
 use crate::connect::connect;
 use crate::flags::{Api, Server};
@@ -17,49 +18,50 @@ use tribune_client::os_text;
 use tribune_process::{describe, script_command, spawn, start_error};
 use tribune_types::GoDuration;
 
-/// The command.
+/// The `lock` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["lock"],
     "Execute a command holding a lock",
     "Usage: {program} lock [options] prefix child...
 
-  Takes a lock under a prefix of keys and runs a child process while it is
-  held. When the lock is lost, or nobody confirms it any more, the child and
-  what it has started get a SIGTERM and, 5 seconds later, a SIGKILL: they have
-  ended before others can have the lock. The same happens when this command
-  gets SIGINT, SIGTERM, SIGHUP or SIGQUIT. If it is killed, so is the child.
+  Acquires a lock under a KV prefix and runs a child process while holding it.
+  If the lock is lost or can no longer be confirmed, the child and its
+  descendants get SIGTERM, then SIGKILL 5 seconds later, so they exit before
+  another client can acquire the lock. The same happens when this command gets
+  SIGINT, SIGTERM, SIGHUP or SIGQUIT. If it is killed, so is the child.
 
-  With -n=1 there is one holder at a time; a larger value makes the lock a
-  semaphore with that many holders. All who share a prefix must agree on it.
+  With -n=1 there is one holder at a time. A larger value makes the lock a
+  semaphore with that many holders. All users of a prefix must use the same -n.
 
   The token needs write permission on the prefix.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Exit with 2 if the child fails.
     #[arg(long)]
     child_exit_code: bool,
-    /// Failed looks at the held lock that are forgiven, 1 second apart. The default is 3; 0 forgives none.
+    /// Number of retries, 1 second apart, when monitoring the held lock fails. The default is 3; 0
+    /// disables retries.
     #[arg(long, default_value = "3")]
     monitor_retry: i64,
-    /// Most holders at a time; more than 1 makes a semaphore.
+    /// Maximum number of holders. A value above 1 uses a semaphore.
     #[arg(long, default_value = "1")]
     n: i64,
-    /// Name of the lock's session; made from the child's command if not given.
+    /// Name of the lock's session. Derived from the child's command by default.
     #[arg(long)]
     name: String,
-    /// Give this process's standard input to the child.
+    /// Pass standard input to the child.
     #[arg(long)]
     pass_stdin: bool,
     /// Run the child through a shell ($SHELL or /bin/sh).
     #[arg(long, default_value = "true")]
     shell: bool,
-    /// Longest wait for the lock, such as "1s" or "3h". The default is 0: no limit.
+    /// Maximum time to wait for the lock, such as "1s" or "3h". The default, 0, waits forever.
     #[arg(long, alias = "try")]
     timeout: GoDuration,
-    /// Tell every step.
+    /// Print progress details.
     #[arg(long)]
     verbose: bool,
     #[arg(add = Known::Keys.completer())]
@@ -69,16 +71,16 @@ pub struct Flags {
     api: Api<Server, ()>,
 }
 
-/// Pause before another look at a held lock.
+/// Delay before retrying a failed check of the held lock.
 const MONITOR_PAUSE: Duration = Duration::from_secs(1);
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
-/// Longest wait for the agent when the lock is given back; it ends by itself otherwise.
+/// Time limit for releasing the lock. After that, the lock expires with its session.
 const RELEASE: Duration = Duration::from_secs(5);
-/// Pause between looks at processes that are to end.
+/// Interval for polling whether the child's process group has exited.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// The flags and words, checked.
+/// The validated flags and arguments.
 struct Plan<'a> {
     cx: &'a Context,
     prefix: String,
@@ -157,7 +159,7 @@ impl Run for Flags {
     }
 }
 
-/// Takes the lock, runs the child, gives the lock back.
+/// Acquires the lock, runs the child and releases the lock.
 async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
     let stopped = |_| Exit::error("Lock setup failed: signals cannot be received");
     let mut signals = Signals::new(plan).map_err(stopped)?;
@@ -174,7 +176,7 @@ async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
         lock.release(held).await.or_exit("Lock release failed")?;
         Ok::<_, Exit>(lock.destroy().await)
     };
-    let silent = |_| Exit::error("Lock release failed: the agent does not answer; the lock ends with its session");
+    let silent = |_| Exit::error("Lock release failed: the agent did not respond; the lock will expire with its session");
     match tokio::time::timeout(RELEASE, release).await.map_err(silent)?? {
         Ok(()) => plan.tell("Cleanup succeeded"),
         Err(Failure::InUse) => plan.tell("Cleanup aborted, lock in use"),
@@ -183,7 +185,8 @@ async fn guard(plan: &Plan<'_>, lock: &impl Exclusion) -> Result<(), Exit> {
     Exit::from_code(if child_failed && plan.child_exit_code { 2 } else { 0 })
 }
 
-/// Runs the child until it ends, the lock is lost, or a signal asks for the end; true when it failed by itself.
+/// Runs the child until it exits, the lock is lost or a signal arrives. Returns true if the child
+/// failed on its own.
 async fn attend(plan: &Plan<'_>, lock: &impl Exclusion, held: &Held, signals: &mut Signals) -> bool {
     if held.left() <= GRACE {
         plan.cx.error("The lock was confirmed too late to start the child");
@@ -228,7 +231,7 @@ async fn supervise(
         }
         () = lock.lost(held) => "Lock lost, killing child",
         signal = signals.next() => {
-            // The child hears what we heard, whatever comes next.
+            // Forward the signal to the child before terminating it.
             let _ = child.id().map(|pid| send(plan, pid, signal));
             "Shutdown triggered, killing child"
         }
@@ -251,13 +254,14 @@ fn start(plan: &Plan<'_>) -> Result<Child, String> {
     if plan.pass_stdin {
         plan.tell("Stdin passed to handler process");
     } else {
-        // What the child starts ends with it. A child that may read from a terminal has to stay in the group of that.
+        // Use a new process group so that descendants are terminated too. A child that reads from a
+        // terminal must stay in the foreground group.
         command.process_group(0);
     }
     spawn(&mut command).map_err(|error| start_error(&command, &error))
 }
 
-/// Tells how the child ended; true when it failed.
+/// Prints an error if the child failed, and returns whether it did.
 fn report(plan: &Plan<'_>, status: std::io::Result<ExitStatus>) -> bool {
     let error = match status {
         Ok(status) if status.success() => return false,
@@ -268,14 +272,14 @@ fn report(plan: &Plan<'_>, status: std::io::Result<ExitStatus>) -> bool {
     true
 }
 
-/// Signals the child, and the processes that it has started as far as they are in its group.
+/// Signals the child's process group, or only the child with `-pass-stdin`.
 fn send(plan: &Plan<'_>, pid: u32, signal: impl Into<Option<Signal>>) -> Result<(), String> {
     let pid = Pid::from_raw(pid.cast_signed());
     let sent = if plan.pass_stdin { kill(pid, signal) } else { killpg(pid, signal) };
     sent.map_err(|error| error.desc().to_lowercase())
 }
 
-/// SIGTERM, and SIGKILL for what does not end within the grace.
+/// Sends SIGTERM, then SIGKILL if the processes outlive the grace period.
 async fn end(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
     let Some(pid) = child.id() else { return };
     plan.tell(format!("Terminating child pid {pid}"));
@@ -284,7 +288,7 @@ async fn end(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
     }
     let gone = async {
         report(plan, child.wait().await);
-        // The number of a group is not given away again as long as it has a member.
+        // A process group ID is not reused while the group has members.
         while !plan.pass_stdin && send(plan, pid, None).is_ok() {
             tokio::time::sleep(LOOK).await;
         }
@@ -302,10 +306,11 @@ async fn end(plan: &Plan<'_>, child: &mut Child, grace: Duration) {
     }
 }
 
-/// The signals that would end or stop this command while its child runs on.
+/// Handlers for signals that would terminate or suspend this process while the child keeps running.
 struct Signals {
     shutdown: ShutdownSignals,
-    /// Heard and ignored: the terminal would stop us and not the child, which would lose its lock.
+    /// SIGTSTP is ignored: it would suspend this process but not the child, which would then lose
+    /// its lock.
     _stop: Option<tokio::signal::unix::Signal>,
 }
 

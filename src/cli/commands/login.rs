@@ -1,4 +1,4 @@
-//! `login`: a token for the credential of an auth method (`spec/cli.md` 20).
+//! `login`: exchanges an auth method credential for an ACL token (`spec/cli.md` 20).
 
 use crate::connect::settings;
 use crate::flags::{Api, Pair, map, pair};
@@ -10,7 +10,7 @@ use std::path::Path;
 use tribune_client::aws::{Chain, Credentials, Login, Sts};
 use tribune_client::{Client, os_text};
 
-/// The command.
+/// The `login` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["login"],
     "Log in with an auth method",
@@ -23,23 +23,23 @@ pub static COMMAND: Command = Command::new::<Flags>(
                   -bearer-token-file=/var/run/secrets/kubernetes.io/serviceaccount/token \\
                   -token-sink-file=consul.token
 
-  With an aws-iam method the credential is made of the AWS credentials of the
-  caller, from flags, environment, a web identity, the shared files of AWS
-  tools, or the services that give them to containers and EC2 instances:
+  With an aws-iam method, the bearer token is built from AWS credentials. They
+  come from flags, the environment, a web identity, the shared AWS files, or
+  the container and EC2 instance metadata services:
 
       $ {program} login -method=aws -aws-auto-bearer-token -token-sink-file=consul.token",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// AWS access key id; with -aws-auto-bearer-token.
+    /// AWS access key ID; with -aws-auto-bearer-token.
     #[arg(long)]
     aws_access_key_id: String,
-    /// Make the bearer token from AWS credentials.
+    /// Build the bearer token from AWS credentials.
     #[arg(long)]
     aws_auto_bearer_token: bool,
-    /// Let the server read the IAM role or user too.
+    /// Include a signed request that lets the server look up the IAM role or user.
     #[arg(long)]
     aws_include_entity: bool,
     /// AWS region; with -aws-auto-bearer-token. The default is that of the profile.
@@ -48,7 +48,7 @@ pub struct Flags {
     /// AWS secret access key; with -aws-auto-bearer-token.
     #[arg(long)]
     aws_secret_access_key: String,
-    /// Value of the server id header that the auth method demands.
+    /// Value of the server ID header that the auth method requires.
     #[arg(long)]
     aws_server_id_header_value: String,
     /// AWS session token; with -aws-auto-bearer-token.
@@ -57,10 +57,10 @@ pub struct Flags {
     /// URL of STS; with -aws-auto-bearer-token.
     #[arg(long, value_name = "URL")]
     aws_sts_endpoint: String,
-    /// File with the credential.
+    /// File that contains the bearer token.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     bearer_token_file: String,
-    /// Text for the description of the token, as key=value. May be given several times.
+    /// Metadata for the token's description, as key=value. May be repeated.
     #[arg(long, value_parser = pair)]
     meta: Vec<Pair>,
     /// Name of the auth method. This flag is required.
@@ -69,7 +69,7 @@ pub struct Flags {
     /// File to write the token's secret to. This flag is required.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     token_sink_file: String,
-    /// Type of the auth method; not needed.
+    /// Type of the auth method. Optional.
     #[arg(long = "type", add = one_of(&["aws-iam", "jwt", "kubernetes"]))]
     kind: String,
     words: Vec<String>,
@@ -88,7 +88,7 @@ impl Run for Flags {
             }
         }
         let bearer = if self.aws_auto_bearer_token { aws(cx, self)? } else { from_file(self)? };
-        // A login is for those who have no token yet: one that is at hand is not sent.
+        // Do not send an existing token with a login request.
         let connecting = "Error connecting to Consul agent";
         let settings =
             tribune_client::Settings { token: String::new(), ..settings(cx, &self.api).or_exit(connecting)? };
@@ -101,7 +101,7 @@ impl Run for Flags {
     }
 }
 
-/// The bearer token of the file.
+/// Reads the bearer token from `-bearer-token-file`.
 fn from_file(flags: &Flags) -> Result<String, Exit> {
     if flags.aws_include_entity
         || [
@@ -129,7 +129,7 @@ fn from_file(flags: &Flags) -> Result<String, Exit> {
     }
 }
 
-/// The bearer token that AWS credentials make.
+/// Builds the bearer token from AWS credentials.
 fn aws(cx: &Context, flags: &Flags) -> Result<String, Exit> {
     if !flags.bearer_token_file.is_empty() {
         return Err(Exit::error("Cannot use '-bearer-token-file' flag with '-aws-auto-bearer-token'"));
@@ -157,10 +157,10 @@ fn aws(cx: &Context, flags: &Flags) -> Result<String, Exit> {
     };
     let include_entity = flags.aws_include_entity;
     let login = Login { credentials, sts, server_id: flags.aws_server_id_header_value.clone(), include_entity };
-    cx.block_on(login.bearer()).or_exit("Error making the AWS bearer token")
+    cx.block_on(login.bearer()).or_exit("Error creating the AWS bearer token")
 }
 
-/// Writes the secret to the file, in a folder that is made for it.
+/// Writes the secret to `file`, creating its directory if needed.
 fn write_sink(file: &Path, secret: &str) -> std::io::Result<()> {
     if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         std::fs::DirBuilder::new().recursive(true).mode(0o755).create(folder)?;
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn the_sink_holds_the_secret_for_its_owner_alone() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("temporary directory");
         let file = folder.path().join("a/b/token");
         for secret in ["first", "second"] {
             write_sink(&file, secret).expect("writes");

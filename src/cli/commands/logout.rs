@@ -1,20 +1,20 @@
-//! `logout`: destroys the token of a login (`spec/cli.md` 20).
+//! `logout`: destroys a token created by `login` (`spec/cli.md` 20).
 
 use crate::connect::connect;
 use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `logout` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["logout"],
-    "Destroy a token that login made",
+    "Destroy a token created with login",
     "Usage: {program} logout [options]
 
-  Destroys the token that the command uses. Only tokens of {program} login can
-  be destroyed like this.",
+  Destroys the token that the command uses. This works only for tokens created
+  with {program} login.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     words: Vec<String>,

@@ -8,23 +8,23 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tribune_client::{Client, Params, Path};
 
-/// The command.
+/// The `maint` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["maint"],
     "Controls node or service maintenance mode",
     "Usage: {program} maint [options]
 
-  Puts the agent's node, or one of its services, into maintenance mode and
-  out of it. In maintenance mode a critical check keeps it out of DNS answers
-  and of health queries. The mode survives a restart of the agent.
+  Enables or disables maintenance mode for the agent's node or one of its
+  services. Maintenance mode adds a critical check, which excludes it from DNS
+  results and health queries. The mode persists across agent restarts.
 
-  Without an action, prints what is in maintenance mode, and why.
+  Without an action, lists what is in maintenance mode and why.
 
       $ {program} maint -enable -reason='disk swap'
       $ {program} maint -disable -service=web",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Leave maintenance mode.
@@ -33,10 +33,10 @@ pub struct Flags {
     /// Enter maintenance mode.
     #[arg(long)]
     enable: bool,
-    /// Why, for those who look at the check.
+    /// Reason for the maintenance, shown in the check.
     #[arg(long)]
     reason: String,
-    /// Id of the service that is meant, instead of the node.
+    /// ID of a service to act on instead of the node.
     #[arg(long, value_parser = chosen, add = Known::ServiceIds.completer())]
     service: Option<String>,
     #[command(flatten)]
@@ -87,7 +87,7 @@ impl Run for Flags {
 }
 
 impl Flags {
-    /// What is in maintenance, and why.
+    /// Lists the node and services in maintenance mode, with their reasons.
     fn list(&self, cx: &Context, client: &Client) -> Result<(), Exit> {
         let node = cx.block_on(super::node_name(client)).or_exit("Error querying Consul agent")?;
         let checks: BTreeMap<String, Check> =

@@ -1,4 +1,4 @@
-//! `members`: who is in the cluster (`spec/cli.md` 15).
+//! `members`: lists the gossip members of the cluster (`spec/cli.md` 15).
 
 use crate::connect::connect;
 use crate::flags::{Api, Format, Partition};
@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 use tribune_client::Params;
 use tribune_types::value::null_default;
 
-/// The command.
+/// The `members` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["members"],
-    "Lists the members of a Consul cluster",
+    "Lists the members of the cluster",
     "Usage: {program} members [options]
 
-  Lists the members of the cluster as the agent knows them.",
+  Lists the members of the cluster as seen by the agent.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Print all tags of every member.
@@ -44,7 +44,7 @@ pub struct Flags {
     api: Api<(), Partition>,
 }
 
-/// Status words by number.
+/// Member status names, indexed by status code.
 const STATUS: [&str; 5] = ["none", "alive", "leaving", "left", "failed"];
 
 #[derive(Debug, Default, Deserialize, Serialize)]

@@ -1,4 +1,4 @@
-//! The table of commands. A command is one file with a `COMMAND`; it exists when it stands in [`ALL`].
+//! The command table. Each command is a file that defines a `COMMAND` and is listed in [`ALL`].
 
 pub mod acl;
 pub mod agent;
@@ -175,14 +175,15 @@ pub static ALL: &[&Command] = &[
     &watch::COMMAND,
 ];
 
-/// Commands that work and are neither listed nor completed.
+/// Commands that are hidden from help and completion.
 pub static HIDDEN: &[&Command] = &[&generate::COMMAND];
 
-/// Commands of the reference that are not here, and what to do instead.
+/// Consul commands that Tribune does not implement, with the alternative to use.
 pub const ABSENT: &[(&str, &str)] =
-    &[("resource", "All that it does in the community edition is to export services: use 'services export'.")];
+    &[("resource", "In the community edition it only exports services: use 'services export'.")];
 
-/// The command with these words and the names below it, as clap has them; without words the program itself.
+/// Builds the clap command at `path` with its direct subcommands. An empty path gives the root
+/// command.
 pub fn tree(program: &str, path: &[&str]) -> clap::Command {
     let own = ALL.iter().find(|command| command.path == path);
     let own = own
@@ -194,7 +195,7 @@ pub fn tree(program: &str, path: &[&str]) -> clap::Command {
         .disable_help_subcommand(true)
 }
 
-/// Parameters of an event for the nodes that these match.
+/// Returns the query parameters that filter an event's recipients.
 fn filters(node: &Option<String>, service: &Option<String>, tag: &Option<String>) -> Params {
     let filters = [("node", node), ("service", service), ("tag", tag)];
     filters.into_iter().fold(Params::new(), |params, (name, filter)| match filter {
@@ -203,7 +204,7 @@ fn filters(node: &Option<String>, service: &Option<String>, tag: &Option<String>
     })
 }
 
-/// Name of the agent's node.
+/// Fetches the agent's node name.
 async fn node_name(client: &Client) -> Result<String, tribune_client::Error> {
     let own: serde_json::Value = client.get("/v1/agent/self", Params::new()).await?;
     Ok(own["Config"]["NodeName"].as_str().unwrap_or_default().to_string())

@@ -1,4 +1,4 @@
-//! `monitor`: the agent's log as it grows (`spec/cli.md` 20).
+//! `monitor`: streams the agent's log (`spec/cli.md` 20).
 
 use crate::connect::connect;
 use crate::flags::Api;
@@ -6,23 +6,23 @@ use crate::names::one_of;
 use crate::{Command, Context, Exit, Run};
 use tribune_client::{Client, Error, Method, Params};
 
-/// The command.
+/// The `monitor` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["monitor"],
-    "Stream logs from a Consul agent",
+    "Stream logs from an agent",
     "Usage: {program} monitor [options]
 
-  Prints the log lines of the agent as they are written, down to the level
-  asked for, whatever level the agent itself logs at. Ends on interrupt.",
+  Streams the agent's log at the requested level, regardless of the agent's
+  own log level, until interrupted.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Print the lines as JSON.
     #[arg(long)]
     log_json: bool,
-    /// Lowest level to print.
+    /// Minimum log level.
     #[arg(long, default_value = "INFO", add = one_of(&["debug", "err", "info", "trace", "warn"]))]
     log_level: String,
     #[command(flatten)]

@@ -1,11 +1,11 @@
-//! `reload`: the agent reads its configuration again (`spec/cli.md` 15).
+//! `reload`: reloads the agent's configuration (`spec/cli.md` 15).
 
 use crate::connect::connect;
 use crate::flags::Api;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Params;
 
-/// The command.
+/// The `reload` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["reload"],
     "Triggers the agent to reload configuration files",
@@ -14,7 +14,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   Makes the agent read its configuration files again, as SIGHUP does.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

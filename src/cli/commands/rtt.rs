@@ -8,23 +8,23 @@ use std::sync::Arc;
 use tribune_client::{Client, Params};
 use tribune_types::coordinate::{Coordinate, DatacenterMap, NodeCoordinate};
 
-/// The command.
+/// The `rtt` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["rtt"],
     "Estimates network round trip time between nodes",
     "Usage: {program} rtt [options] node1 [node2]
 
   Estimates the round trip time between two nodes from their network
-  coordinates. Without a second node, the agent's own is taken.
+  coordinates. The second node defaults to the agent's own.
 
-  The names are those of `members`. With -wan they are names of servers with
-  their datacenter behind a dot, as in \"myserver.dc1\".",
+  Node names are those listed by `members`. With -wan, use server names
+  followed by a dot and the datacenter, as in \"myserver.dc1\".",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Use the coordinates of servers of all datacenters.
+    /// Use WAN coordinates instead of LAN coordinates.
     #[arg(long)]
     wan: bool,
     #[arg(add = Known::Nodes.completer())]
@@ -86,7 +86,8 @@ fn across_datacenters(cx: &Context, client: &Client, first: &str, second: &str) 
     Ok((find(&first), find(&second)))
 }
 
-/// Coordinates of both nodes; only those of one network segment can be compared.
+/// Finds the coordinates of both nodes. Only coordinates in the same network segment are
+/// comparable.
 fn pair(rows: &[NodeCoordinate], first: &str, second: &str) -> (Found, Found) {
     let of = |node: &str| rows.iter().filter(move |row| row.node.eq_ignore_ascii_case(node)).collect::<Vec<_>>();
     let (firsts, seconds) = (of(first), of(second));

@@ -1,4 +1,4 @@
-//! `validate`: reads configuration files as an agent would and says whether it would start (`spec/cli.md` 28).
+//! `validate`: checks whether an agent would start with the given configuration (`spec/cli.md` 28).
 
 use super::agent::config_format;
 use crate::names::one_of;
@@ -14,18 +14,18 @@ pub static COMMAND: Command = Command::new::<Flags>(
     "Validate config files/directories",
     "Usage: {program} validate [options] FILE_OR_DIRECTORY...
 
-  Reads the given configuration files and directories the way an agent does and
-  reports what would stop it from starting, with the line that is to blame:
-  also files that are missing and scripts that are not allowed. Give the complete set of files:
-  fragments that lack a required value are refused.
+  Loads configuration files and directories as an agent would, and reports
+  anything that would prevent startup, with the offending line. This includes
+  missing files and disallowed script checks. Pass the complete set of files:
+  a fragment that lacks a required value is rejected.
 
   The exit code is 0 for a valid configuration and 1 otherwise.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Format of all files whatever their extension: 'hcl' or 'json'.
+    /// Format of all files, regardless of extension: 'hcl' or 'json'.
     #[arg(long, add = one_of(&["hcl", "json"]))]
     config_format: String,
     /// Print nothing when the configuration is valid.
@@ -51,9 +51,9 @@ impl Run for Flags {
         };
         let sockets =
             tribune_agent::listener::check(&loaded.config).err().map(|error| Refusal::new(error, "unix_sockets", ""));
-        let refusals: Vec<String> = refusals(&loaded.config).into_iter().chain(sockets).map(shown).collect();
-        if !refusals.is_empty() {
-            return Err(Exit::error(format!("Config validation failed: {}", refusals.join("\n"))));
+        let errors: Vec<String> = refusals(&loaded.config).into_iter().chain(sockets).map(shown).collect();
+        if !errors.is_empty() {
+            return Err(Exit::error(format!("Config validation failed: {}", errors.join("\n"))));
         }
         if !self.quiet {
             for warning in &loaded.warnings {

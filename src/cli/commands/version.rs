@@ -1,4 +1,4 @@
-//! `version`: what this binary is compatible with (`spec/cli.md` 28).
+//! `version`: prints the Tribune version and the compatible Consul version (`spec/cli.md` 28).
 
 use crate::names::one_of;
 use crate::output::json;
@@ -6,17 +6,17 @@ use crate::{Command, Context, Exit, Run};
 use serde_json::json;
 use tribune_types::version::{BUILD_DATE, COMPATIBLE, OWN, PROTOCOL, PROTOCOL_RANGE, REVISION};
 
-/// The command.
+/// The `version` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["version"],
-    "Prints the Consul version",
+    "Prints the Tribune version",
     "Usage: {program} version [options]
 
-  Prints the version of the API that this binary is compatible with, its own
-  revision and the protocols that it speaks.",
+  Prints the version and revision of this binary, the Consul version that it
+  is compatible with, and the protocol versions that it supports.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Output format: {pretty|json}.

@@ -1,4 +1,4 @@
-//! `watch`: a view printed once, or a child process per change (`spec/cli.md` 19.2).
+//! `watch`: prints a data view once, or runs a handler on every change (`spec/cli.md` 19.2).
 
 use crate::connect::connect;
 use crate::flags::{Api, Server, chosen};
@@ -11,51 +11,51 @@ use std::time::Duration;
 use tribune_client::watch::{Handler, Output, Plan};
 use tribune_client::{Client, Params};
 
-/// The command.
+/// The `watch` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["watch"],
-    "Watch for changes in Consul",
+    "Watch for changes in the cluster",
     "Usage: {program} watch [options] [child...]
 
-  Follows one view of the data. With a child process, runs it for every
-  change with the view as JSON on stdin and CONSUL_INDEX in the environment;
-  without one, prints the view once.
+  Watches a data view with blocking queries. With a child command, runs it on
+  every change with the data as JSON on stdin and CONSUL_INDEX in the
+  environment. Without one, prints the data once.
 
       $ {program} watch -type=key -key=app/config ./reload.sh
       $ {program} watch -type=service -service=web -passingonly=true",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Filter expression; for services, nodes, service and checks.
     #[arg(long, value_name = "EXPRESSION", value_parser = chosen)]
     filter: Option<String>,
-    /// Key to follow; for key.
+    /// Key to watch; for key.
     #[arg(long, add = Known::Keys.completer(), value_parser = chosen)]
     key: Option<String>,
-    /// Name of the events to follow; for event.
+    /// Name of the events to watch; for event.
     #[arg(long, add = Known::Events.completer(), value_parser = chosen)]
     name: Option<String>,
     /// Only passing instances, [true|false]; for service.
     #[arg(long, value_name = "[true|false]", add = one_of(&["false", "true"]))]
     passingonly: String,
-    /// Prefix of the keys to follow; for keyprefix.
+    /// Prefix of the keys to watch; for keyprefix.
     #[arg(long, add = Known::Keys.completer(), value_parser = chosen)]
     prefix: Option<String>,
-    /// Service to follow; for service, optional for checks.
+    /// Service to watch; for service, optional for checks.
     #[arg(long, add = Known::Services.completer(), value_parser = chosen)]
     service: Option<String>,
     /// Run the child through a shell.
     #[arg(long, default_value = "true")]
     shell: bool,
-    /// State of the checks to follow; for checks.
+    /// State of the checks to watch; for checks.
     #[arg(long, add = one_of(&["any", "critical", "passing", "warning"]), value_parser = chosen)]
     state: Option<String>,
-    /// Tag that instances must have; for service. Can be given several times.
+    /// Tag that instances must have; for service. May be repeated.
     #[arg(long)]
     tag: Vec<String>,
-    /// What to follow: key, keyprefix, services, nodes, service, checks or event.
+    /// Watch type: key, keyprefix, services, nodes, service, checks or event.
     #[arg(long = "type", add = one_of(&["checks", "event", "key", "keyprefix", "node", "nodes", "service", "services"]), value_parser = chosen)]
     kind: Option<String>,
     words: Vec<String>,
@@ -83,7 +83,7 @@ impl Run for Flags {
     }
 }
 
-/// The flags as the parameters of a watch definition.
+/// Converts the flags to the parameters of a watch definition.
 fn parameters(flags: &Flags) -> Result<Map<String, Value>, Exit> {
     let mut params = Map::new();
     for (name, value) in [
@@ -97,7 +97,7 @@ fn parameters(flags: &Flags) -> Result<Map<String, Value>, Exit> {
         ("name", &flags.name),
         ("filter", &flags.filter),
     ] {
-        // an empty token or datacenter is that of the agent
+        // An empty token or datacenter means the agent's default.
         if let Some(value) = value.as_ref().filter(|value| !value.is_empty()) {
             params.insert(name.into(), json!(value));
         }
@@ -127,7 +127,7 @@ async fn follow(cx: &Context, flags: &Flags, plan: &Plan, client: &Client) -> Re
             cx.output(json(data, "    "));
             ControlFlow::Break(Ok(()))
         }
-        // a child is for events, not for there being none yet
+        // Do not run the handler for the initial empty event list.
         Some(_) if plan.is_event() && data.as_array().is_some_and(Vec::is_empty) => ControlFlow::Continue(()),
         Some(child) => match child.run(index, data, Output::Inherit).await {
             Ok(_) => ControlFlow::Continue(()),

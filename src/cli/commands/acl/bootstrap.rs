@@ -6,23 +6,23 @@ use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::os_text;
 
-/// The command.
+/// The `acl bootstrap` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "bootstrap"],
     "Bootstrap the ACL system",
     "Usage: {program} acl bootstrap [options] [FILE]
 
-  Creates the first token of a cluster, which may do everything, and prints
-  it. This works once; afterwards only a file on the leader opens it again.
+  Creates and prints the cluster's initial management token. This works only
+  once, unless bootstrapping is reset with a file on the leader.
 
       $ {program} acl bootstrap
 
-  The secret can be chosen: it is read from a file, or from stdin with -.
+  To supply your own secret ID, pass a file, or - for stdin:
 
       $ {program} acl bootstrap secret.txt",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

@@ -1,4 +1,5 @@
-//! What tokens and roles may be given, by flags that their commands share (`spec/cli.md` 9).
+//! Policy, identity and templated policy flags shared by the token and role commands (`spec/cli.md`
+//! 9).
 
 use super::identities::{nodes, services};
 use super::lookup::policy_links;
@@ -12,21 +13,21 @@ use tribune_client::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 /// Policies and identities.
 #[derive(clap::Args)]
 pub(super) struct Grants {
-    /// A node identity, as NODE:DATACENTER. May be given several times.
+    /// A node identity, as NODE:DATACENTER. May be repeated.
     #[arg(long)]
     pub node_identity: Vec<String>,
-    /// Policy, by the beginning of its id. May be given several times.
+    /// ID or unique ID prefix of a policy. May be repeated.
     #[arg(long, add = Known::PolicyIds.completer())]
     pub policy_id: Vec<String>,
-    /// Policy, by name. May be given several times.
+    /// Name of a policy. May be repeated.
     #[arg(long, add = Known::PolicyNames.completer())]
     pub policy_name: Vec<String>,
-    /// A service identity, as NAME or NAME:DATACENTER1,DATACENTER2. May be given several times.
+    /// A service identity, as NAME or NAME:DATACENTER1,DATACENTER2. May be repeated.
     #[arg(long, add = Known::Services.completer())]
     pub service_identity: Vec<String>,
 }
 
-/// What [`Grants`] name.
+/// The resolved policies and identities of [`Grants`].
 pub(super) struct Granted {
     pub policies: Vec<Link>,
     pub services: Vec<ServiceIdentity>,
@@ -34,16 +35,16 @@ pub(super) struct Granted {
 }
 
 impl Grants {
-    /// Nothing is given.
+    /// Returns whether none of the flags is set.
     pub fn is_empty(&self) -> bool {
         let given = [&self.policy_name, &self.policy_id, &self.service_identity, &self.node_identity];
         given.iter().all(|given| given.is_empty())
     }
 
-    /// Finds the policies and reads the identities.
+    /// Resolves the policies and parses the identities.
     ///
     /// # Errors
-    /// A policy that is not there, an identity of another shape.
+    /// Returns an error if a policy does not exist or an identity is malformed.
     pub fn read(&self, cx: &Context, client: &Client) -> Result<Granted, Exit> {
         Ok(Granted {
             policies: policy_links(cx, client, &self.policy_name, &self.policy_id)?,
@@ -53,7 +54,7 @@ impl Grants {
     }
 }
 
-/// Templated policies of something new.
+/// Templated policy flags of the `create` commands.
 #[derive(clap::Args)]
 pub(super) struct Templates {
     /// Name of a templated policy.
@@ -62,27 +63,27 @@ pub(super) struct Templates {
     /// File with templated policies and their variables, HCL or JSON.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     templated_policy_file: String,
-    /// Variable of the templated policy, as VariableName:Value. May be given several times. Used with -templated-policy.
+    /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -templated-policy.
     #[arg(long)]
     var: Vec<String>,
 }
 
 impl Templates {
-    /// Nothing is given.
+    /// Returns whether no templated policy is specified.
     pub fn is_empty(&self) -> bool {
         self.templated_policy.is_empty() && self.templated_policy_file.is_empty()
     }
 
-    /// The policies of a `thing`, which is a word for messages.
+    /// Loads the templated policies. `object_kind` is used in error messages.
     ///
     /// # Errors
-    /// Those of [`policies`].
+    /// Returns the errors of [`policies`].
     pub fn read(&self, thing: &str) -> Result<Vec<TemplatedPolicy>, Exit> {
         policies(&self.templated_policy, &self.templated_policy_file, &self.var, thing)
     }
 }
 
-/// Templated policies that are added to those of something old, or take their place.
+/// Templated policy flags of the `update` commands, which append or replace.
 #[derive(clap::Args)]
 pub(super) struct TemplateChange {
     /// Name of a templated policy to add.
@@ -97,22 +98,22 @@ pub(super) struct TemplateChange {
     /// File with templated policies that replace the old ones.
     #[arg(long, value_hint = ValueHint::AnyPath)]
     replace_templated_policy_file: String,
-    /// Variable of the templated policy, as VariableName:Value. May be given several times. Used with -templated-policy.
+    /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -templated-policy.
     #[arg(long)]
     var: Vec<String>,
 }
 
-/// What [`TemplateChange`] says.
+/// The templated policies loaded from [`TemplateChange`].
 pub(super) struct ChangedTemplates {
     pub given: Vec<TemplatedPolicy>,
     replace: bool,
 }
 
 impl TemplateChange {
-    /// The policies for a `thing`, which is a word for messages.
+    /// Loads the templated policies. `object_kind` is used in error messages.
     ///
     /// # Errors
-    /// Flags of both kinds, and those of [`policies`].
+    /// Returns an error if append and replace flags are combined, or if [`policies`] fails.
     pub fn read(&self, thing: &str) -> Result<ChangedTemplates, Exit> {
         let appends = !(self.append_templated_policy.is_empty() && self.append_templated_policy_file.is_empty());
         let replace = !(self.replace_templated_policy.is_empty() && self.replace_templated_policy_file.is_empty());
@@ -133,7 +134,7 @@ impl TemplateChange {
 }
 
 impl ChangedTemplates {
-    /// Changes the policies that are there.
+    /// Appends to or replaces the existing templated policies.
     pub fn apply(self, known: &mut Vec<TemplatedPolicy>) {
         if self.replace {
             known.clear();

@@ -3,10 +3,10 @@
 use crate::Exit;
 use tribune_client::acl::{NodeIdentity, ServiceIdentity};
 
-/// The service identities of a flag.
+/// Parses the values of `-service-identity`.
 ///
 /// # Errors
-/// `Malformed -service-identity argument: "..."`.
+/// Returns an error if a value is malformed.
 pub(super) fn services(given: &[String]) -> Result<Vec<ServiceIdentity>, Exit> {
     given.iter().map(|text| service(text).map_err(Exit::error)).collect()
 }
@@ -23,10 +23,10 @@ fn service(text: &str) -> Result<ServiceIdentity, String> {
     Ok(ServiceIdentity { service_name: service_name.to_owned(), datacenters })
 }
 
-/// The node identities of a flag.
+/// Parses the values of `-node-identity`.
 ///
 /// # Errors
-/// `Malformed -node-identity argument: "..."`.
+/// Returns an error if a value is malformed.
 pub(super) fn nodes(given: &[String]) -> Result<Vec<NodeIdentity>, Exit> {
     given.iter().map(|text| node(text).map_err(Exit::error)).collect()
 }
@@ -40,7 +40,7 @@ fn node(text: &str) -> Result<NodeIdentity, String> {
     }
 }
 
-/// Puts identities beside those that are there; one of the same service takes the place of the old one.
+/// Adds service identities, replacing any existing identity for the same service.
 pub(super) fn add_services(known: &mut Vec<ServiceIdentity>, more: Vec<ServiceIdentity>) {
     for identity in more {
         match known.iter_mut().find(|old| old.service_name == identity.service_name) {
@@ -50,7 +50,7 @@ pub(super) fn add_services(known: &mut Vec<ServiceIdentity>, more: Vec<ServiceId
     }
 }
 
-/// Adds the identities that are not there yet.
+/// Adds node identities, skipping duplicates.
 pub(super) fn add_nodes(known: &mut Vec<NodeIdentity>, more: Vec<NodeIdentity>) {
     for identity in more {
         if !known.contains(&identity) {

@@ -1,22 +1,22 @@
-//! From what a user types to an id: ids may be shortened, names are looked up (`spec/cli.md` 9).
+//! Resolves ID prefixes and names to full ACL object IDs (`spec/cli.md` 9).
 
 use crate::{Context, Exit, OrExit};
 use tribune_client::Client;
 use tribune_client::acl::{By, Link};
 
-/// Length of a whole id.
+/// Length of a full ID.
 const WHOLE: usize = 36;
 
 /// Accessor of the anonymous token.
 const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
-/// Policies whose names stand for their ids.
+/// Built-in policies, whose names are accepted in place of their IDs.
 const BUILTIN_POLICIES: [(&str, &str); 2] = [
     ("global-management", "00000000-0000-0000-0000-000000000001"),
     ("builtin/global-read-only", "00000000-0000-0000-0000-000000000002"),
 ];
 
-/// The one of `ids` that begins with `prefix`.
+/// Returns the only ID that starts with `prefix`.
 fn unique(ids: impl Iterator<Item = String>, prefix: &str, none: String, several: &str) -> Result<String, String> {
     let mut found = ids.filter(|id| id.starts_with(prefix));
     match (found.next(), found.next()) {
@@ -26,10 +26,10 @@ fn unique(ids: impl Iterator<Item = String>, prefix: &str, none: String, several
     }
 }
 
-/// The accessor of a token.
+/// Resolves a prefix to a token's accessor ID.
 ///
 /// # Errors
-/// None or several begin like this, or the list cannot be read.
+/// Returns an error if the prefix matches no token or several, or if listing fails.
 pub(super) fn token_id(cx: &Context, client: &Client, partial: &str) -> Result<String, String> {
     if partial == "anonymous" {
         return Ok(ANONYMOUS.to_owned());
@@ -42,10 +42,10 @@ pub(super) fn token_id(cx: &Context, client: &Client, partial: &str) -> Result<S
     unique(tokens.into_iter().map(|token| token.accessor_id), partial, none, "Partial token ID is not unique")
 }
 
-/// The id of a policy.
+/// Resolves a prefix to a policy ID.
 ///
 /// # Errors
-/// As [`token_id`].
+/// Fails in the same cases as [`token_id`].
 pub(super) fn policy_id(cx: &Context, client: &Client, partial: &str) -> Result<String, String> {
     if let Some((_, id)) = BUILTIN_POLICIES.iter().find(|(name, _)| *name == partial) {
         return Ok((*id).to_owned());
@@ -58,10 +58,10 @@ pub(super) fn policy_id(cx: &Context, client: &Client, partial: &str) -> Result<
     unique(policies.into_iter().map(|policy| policy.id), partial, none, "Partial policy ID is not unique")
 }
 
-/// The id of the policy with a name.
+/// Resolves a policy name to its ID.
 ///
 /// # Errors
-/// There is none, or it cannot be read.
+/// Returns an error if the policy does not exist or the request fails.
 fn policy_by_name(cx: &Context, client: &Client, name: &str) -> Result<String, String> {
     match cx.block_on(client.acl_policy(By::Name(name))) {
         Ok(Some(policy)) => Ok(policy.id),
@@ -70,10 +70,10 @@ fn policy_by_name(cx: &Context, client: &Client, name: &str) -> Result<String, S
     }
 }
 
-/// The id of the policy that `-id` or `-name` names.
+/// Resolves `-id` or `-name` to a policy ID.
 ///
 /// # Errors
-/// `Error determining policy ID: ...`.
+/// Returns `Error determining policy ID: ...` if the lookup fails.
 pub(super) fn policy_of(cx: &Context, client: &Client, id: &str, name: &str) -> Result<String, Exit> {
     let found = match id {
         "" => policy_by_name(cx, client, name),
@@ -82,10 +82,10 @@ pub(super) fn policy_of(cx: &Context, client: &Client, id: &str, name: &str) -> 
     found.or_exit("Error determining policy ID")
 }
 
-/// The id of a role.
+/// Resolves a prefix to a role ID.
 ///
 /// # Errors
-/// As [`token_id`].
+/// Fails in the same cases as [`token_id`].
 pub(super) fn role_id(cx: &Context, client: &Client, partial: &str) -> Result<String, String> {
     if partial.len() == WHOLE {
         return Ok(partial.to_owned());
@@ -95,10 +95,10 @@ pub(super) fn role_id(cx: &Context, client: &Client, partial: &str) -> Result<St
     unique(roles.into_iter().map(|role| role.id), partial, none, "Partial role ID is not unique")
 }
 
-/// The id of the role with a name.
+/// Resolves a role name to its ID.
 ///
 /// # Errors
-/// There is none, or it cannot be read.
+/// Returns an error if the role does not exist or the request fails.
 pub(super) fn role_by_name(cx: &Context, client: &Client, name: &str) -> Result<String, String> {
     match cx.block_on(client.acl_role(By::Name(name))) {
         Ok(Some(role)) => Ok(role.id),
@@ -107,10 +107,10 @@ pub(super) fn role_by_name(cx: &Context, client: &Client, name: &str) -> Result<
     }
 }
 
-/// The id of a binding rule.
+/// Resolves a prefix to a binding rule ID.
 ///
 /// # Errors
-/// As [`token_id`].
+/// Fails in the same cases as [`token_id`].
 pub(super) fn rule_id(cx: &Context, client: &Client, partial: &str) -> Result<String, String> {
     if partial.len() == WHOLE {
         return Ok(partial.to_owned());
@@ -120,10 +120,10 @@ pub(super) fn rule_id(cx: &Context, client: &Client, partial: &str) -> Result<St
     unique(rules.into_iter().map(|rule| rule.id), partial, none, "Partial rule ID is not unique")
 }
 
-/// Finds the whole id of a shortened one.
+/// A function that resolves an ID prefix to a full ID.
 type Resolve = fn(&Context, &Client, &str) -> Result<String, String>;
 
-/// Links by the flags of names and of ids, ids completed. Names are left to the agent.
+/// Builds links from name and ID flags. ID prefixes are resolved here, names by the agent.
 fn links(
     cx: &Context,
     client: &Client,
@@ -141,23 +141,23 @@ fn links(
     by_name.chain(by_id).collect()
 }
 
-/// The policies with these names and beginnings of ids.
+/// Builds policy links from names and ID prefixes.
 ///
 /// # Errors
-/// `Error resolving policy ID <id>: ...`.
+/// Returns an error if a prefix cannot be resolved.
 pub(super) fn policy_links(cx: &Context, client: &Client, names: &[String], ids: &[String]) -> Result<Vec<Link>, Exit> {
     links(cx, client, names, ids, "policy", policy_id)
 }
 
-/// The roles with these names and beginnings of ids.
+/// Builds role links from names and ID prefixes.
 ///
 /// # Errors
-/// `Error resolving role ID <id>: ...`.
+/// Returns an error if a prefix cannot be resolved.
 pub(super) fn role_links(cx: &Context, client: &Client, names: &[String], ids: &[String]) -> Result<Vec<Link>, Exit> {
     links(cx, client, names, ids, "role", role_id)
 }
 
-/// Adds the links that are not there yet.
+/// Adds links, skipping duplicates.
 pub(super) fn add_links(known: &mut Vec<Link>, more: Vec<Link>) {
     for link in more {
         let same = |old: &Link| if link.id.is_empty() { old.name == link.name } else { old.id == link.id };

@@ -19,20 +19,20 @@ use crate::output::json;
 use crate::{Command, Context, Exit};
 use serde::Serialize;
 
-/// The group.
+/// The `acl` command group.
 pub static COMMAND: Command = Command::group(
     &["acl"],
     "Interact with access control lists",
     "Usage: {program} acl <subcommand> [options] [args]
 
-  Manages who may do what. Some examples; each subcommand has more in its
-  own help.
+  Manages ACL tokens, policies, roles, auth methods and binding rules. See
+  each subcommand's help for more examples.
 
   Create the first management token of a cluster:
 
       $ {program} acl bootstrap
 
-  Create a policy, and a token that has it:
+  Create a policy, and a token linked to it:
 
       $ {program} acl policy create -name web -rules @web.hcl
       $ {program} acl token create -policy-name web
@@ -41,26 +41,27 @@ pub static COMMAND: Command = Command::group(
 
       $ {program} acl token list
 
-  Give the agent a token for its own work:
+  Set the token that the agent uses for its internal operations:
 
       $ {program} acl set-agent-token agent 0bc6bc46-f25e-4262-b2d9-ffbe1d96be6f",
 );
 
-/// How objects are printed.
+/// Output format flags.
 #[derive(clap::Args)]
 pub(crate) struct Output {
     /// Output format: pretty or json.
     #[arg(long, default_value = "pretty", add = one_of(&["json", "pretty"]))]
     format: String,
-    /// Also print the hash of the content and the raft indexes.
+    /// Also print the content hash and the Raft indexes.
     #[arg(long)]
     meta: bool,
 }
 
-/// Prints an object as the flags ask for. The format is looked at after the call, as the reference does.
+/// Prints an object in the selected format. Like Consul, validates the format only after the API
+/// call.
 ///
 /// # Errors
-/// `Unknown format: <f>`.
+/// Returns an error if the format is unknown.
 fn show<T: Serialize + ?Sized>(
     cx: &Context,
     output: &Output,
@@ -78,15 +79,15 @@ fn show<T: Serialize + ?Sized>(
     Ok(())
 }
 
-/// A message followed by the command's help, for flags that must be there.
+/// Returns an exit that prints `message` followed by the command's help.
 fn missing(message: &str) -> Exit {
     Exit { code: 1, message: Some(message.to_owned()), help: true }
 }
 
-/// The value of a required flag.
+/// Returns the value of a required flag.
 ///
 /// # Errors
-/// `Missing required '-<name>' flag` and the help.
+/// Returns `Missing required '-<name>' flag` and the help if the value is empty.
 fn required<'a>(value: &'a str, name: &str) -> Result<&'a str, Exit> {
     match value {
         "" => Err(missing(&format!("Missing required '-{name}' flag"))),

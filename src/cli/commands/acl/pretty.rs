@@ -1,10 +1,10 @@
-//! Pieces of the layouts that several objects share (`spec/acl-and-tls.md` 21, `spec/cli.md` 9).
+//! Text layout helpers shared by the ACL commands (`spec/acl-and-tls.md` 21, `spec/cli.md` 9).
 
 use std::fmt::Write;
 use tribune_client::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use tribune_types::Blob;
 
-/// A text that grows line by line; lines are indented and labels have one width.
+/// Builds indented text output with aligned labels.
 pub(super) struct Page {
     text: String,
     indent: usize,
@@ -12,26 +12,26 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// An empty page whose labels are `width` wide, behind `indent` blanks.
+    /// Creates an empty page with `indent` leading spaces and labels padded to `width`.
     pub(super) fn new(indent: usize, width: usize) -> Page {
         Page { text: String::new(), indent, width }
     }
 
-    /// `Label:   value`.
+    /// Appends a `Label:   value` line.
     pub(super) fn field(&mut self, label: &str, value: impl std::fmt::Display) {
         let label = format!("{label}:");
         let (indent, width) = (self.indent, self.width);
-        writeln!(self.text, "{:indent$}{label:width$}{value}", "").expect("a String takes all");
+        writeln!(self.text, "{:indent$}{label:width$}{value}", "").expect("writing to a String cannot fail");
     }
 
-    /// A field that is left out when it is empty.
+    /// Appends a field unless its value is empty.
     pub(super) fn field_if_any(&mut self, label: &str, value: &str) {
         if !value.is_empty() {
             self.field(label, value);
         }
     }
 
-    /// Hash and raft indexes.
+    /// Appends the hash and Raft indexes.
     pub(super) fn meta(&mut self, hash: Option<&Blob>, create: u64, modify: u64) {
         if let Some(hash) = hash {
             self.field("Hash", hex(hash));
@@ -40,25 +40,25 @@ impl Page {
         self.field("Modify Index", modify);
     }
 
-    /// A heading and its lines; nothing without lines.
+    /// Appends a heading and its lines, or nothing if there are no lines.
     fn section(&mut self, heading: &str, lines: impl Iterator<Item = String>) {
         let mut lines = lines.peekable();
         if lines.peek().is_some() {
             let indent = self.indent;
-            writeln!(self.text, "{:indent$}{heading}:", "").expect("a String takes all");
+            writeln!(self.text, "{:indent$}{heading}:", "").expect("writing to a String cannot fail");
         }
         for line in lines {
             let indent = self.indent + 3;
-            writeln!(self.text, "{:indent$}{line}", "").expect("a String takes all");
+            writeln!(self.text, "{:indent$}{line}", "").expect("writing to a String cannot fail");
         }
     }
 
-    /// Policies or roles.
+    /// Appends a section of policy or role links.
     pub(super) fn links(&mut self, heading: &str, links: &[Link]) {
         self.section(heading, links.iter().map(|link| format!("{} - {}", link.id, link.name)));
     }
 
-    /// Service identities, node identities, templated policies.
+    /// Appends the service identity, node identity and templated policy sections.
     pub(super) fn identities(
         &mut self,
         services: &[ServiceIdentity],
@@ -77,33 +77,33 @@ impl Page {
         self.section("Templated Policies", lines);
     }
 
-    /// Text as it is.
+    /// Appends text verbatim.
     pub(super) fn raw(&mut self, text: &str) {
         self.text.push_str(text);
     }
 
-    /// The page.
+    /// Returns the finished text.
     pub(super) fn done(self) -> String {
         self.text
     }
 }
 
-/// `web (Datacenters: all)`.
+/// Formats a service identity, such as `web (Datacenters: all)`.
 pub(super) fn service(identity: &ServiceIdentity) -> String {
     format!("{} (Datacenters: {})", identity.service_name, datacenters(&identity.datacenters))
 }
 
-/// `n1 (Datacenter: dc1)`.
+/// Formats a node identity, such as `n1 (Datacenter: dc1)`.
 pub(super) fn node(identity: &NodeIdentity) -> String {
     format!("{} (Datacenter: {})", identity.node_name, identity.datacenter)
 }
 
-/// Names joined, or `all`.
+/// Joins datacenter names, or returns `all` if there are none.
 pub(super) fn datacenters(names: &[String]) -> String {
     if names.is_empty() { "all".to_owned() } else { names.join(", ") }
 }
 
-/// Bytes in lower-case hex.
+/// Formats bytes as lowercase hex.
 pub(super) fn hex(bytes: &Blob) -> String {
     bytes.0.iter().map(|byte| format!("{byte:02x}")).collect()
 }

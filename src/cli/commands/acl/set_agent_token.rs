@@ -1,4 +1,4 @@
-//! `acl set-agent-token`: a token for the agent's own work (`spec/cli.md` 9.8).
+//! `acl set-agent-token`: sets one of the agent's own ACL tokens (`spec/cli.md` 9.8).
 
 use crate::connect::connect_saying;
 use crate::flags::{Api, Server};
@@ -6,29 +6,29 @@ use crate::names::one_of;
 use crate::{Command, Context, Exit, Run, data};
 use std::ffi::OsString;
 
-/// The command.
+/// The `acl set-agent-token` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "set-agent-token"],
-    "Assign tokens to the agent's own work",
+    "Set one of the agent's own ACL tokens",
     "Usage: {program} acl set-agent-token [options] TYPE TOKEN
 
-  Gives the agent a token. It is used until the agent restarts, or for good
-  when acl.enable_token_persistence is set. TYPE is one of
+  Sets an agent token. The token is used until the agent restarts, or
+  permanently if acl.enable_token_persistence is set. TYPE is one of:
 
-      default     requests that come without a token
-      agent       the agent's own requests to the servers
+      default     requests that carry no token
+      agent       the agent's internal requests to the servers
       recovery    emergency access to this agent
-      replication copying tokens, policies and roles from another datacenter
+      replication ACL replication from the primary datacenter
       config_file_service_registration
-                  services of configuration files without a token
-      dns         questions over DNS
+                  services defined in configuration files without a token
+      dns         DNS queries
 
   TOKEN is the secret; @file reads it from a file, - from stdin.
 
       $ {program} acl set-agent-token default c4d0f8df-3aba-4ab6-a7a0-35b760dc29a1",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(add = one_of(&["agent", "config_file_service_registration", "default", "dns", "recovery", "replication"]))]
@@ -38,7 +38,7 @@ pub struct Flags {
     api: Api<Server, ()>,
 }
 
-/// Names of the command line, and what agents of all versions call them.
+/// Maps each token type to its API names, including those used by older agents.
 const TYPES: &[(&str, &[&str])] = &[
     ("default", &["default", "acl_token"]),
     ("agent", &["agent", "acl_agent_token"]),
@@ -48,7 +48,8 @@ const TYPES: &[(&str, &[&str])] = &[
     ("dns", &["dns"]),
 ];
 
-/// One of these alone is a type whose token is missing; anything else alone is taken for a token.
+/// A single argument from this list is a type without a token. Any other single argument is treated
+/// as a token without a type.
 const ALONE: [&str; 4] = ["default", "agent", "recovery", "replication"];
 
 impl Run for Flags {

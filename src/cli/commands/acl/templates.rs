@@ -6,10 +6,10 @@ use tribune_client::acl::{TemplatedPolicy, Variables};
 use tribune_client::os_text;
 use tribune_config::hcl;
 
-/// The templated policies of a flag and of its twin that names a file.
+/// Loads the templated policies given by name or by file.
 ///
 /// # Errors
-/// Both are given, a variable has another shape, the file cannot be read.
+/// Returns an error if both are given, a variable is malformed or the file cannot be read.
 pub(super) fn policies(
     name: &str,
     file: &str,
@@ -29,10 +29,10 @@ pub(super) fn policies(
     if file.is_empty() { Ok(Vec::new()) } else { from_file(file) }
 }
 
-/// A use of a template with the variables of `-var`.
+/// Builds a templated policy from a template name and the `-var` flags.
 ///
 /// # Errors
-/// `malformed -var argument: "...", expecting VariableName:Value`.
+/// Returns an error if a variable is malformed or unknown.
 pub(super) fn single(name: &str, variables: &[String]) -> Result<TemplatedPolicy, Exit> {
     let template_variables = self::variables(variables).map_err(Exit::error)?;
     Ok(TemplatedPolicy { template_name: name.to_owned(), template_variables, datacenters: Vec::new() })
@@ -54,15 +54,15 @@ fn variables(given: &[String]) -> Result<Option<Variables>, String> {
     Ok(found)
 }
 
-/// The templated policies of a file, HCL or JSON; `-` is stdin.
+/// Loads templated policies from an HCL or JSON file, or from stdin for `-`.
 ///
 /// # Errors
-/// It cannot be read, or holds something else.
+/// Returns an error if the file cannot be read or parsed.
 pub(super) fn from_file(path: &str) -> Result<Vec<TemplatedPolicy>, Exit> {
     parse(&read(path)?).map_err(Exit::error)
 }
 
-/// The content of a file, or of stdin for `-`.
+/// Reads a file, or stdin for `-`.
 fn read(path: &str) -> Result<Vec<u8>, Exit> {
     if path == "-" {
         let mut data = Vec::new();
@@ -79,7 +79,7 @@ fn parse(source: &[u8]) -> Result<Vec<TemplatedPolicy>, String> {
     let mut root = hcl::parse(source).map_err(|error| error.to_string())?;
     let mut policies = Vec::new();
     let Some((_, uses)) = root.iter_mut().find(|(key, _)| key.eq_ignore_ascii_case("TemplatedPolicy")) else {
-        return Err("the file holds no TemplatedPolicy".to_owned());
+        return Err("the file contains no TemplatedPolicy".to_owned());
     };
     each_object(uses, &mut |template, body| {
         each_body(body, &mut |fields| {
@@ -111,7 +111,7 @@ fn each_object(value: &Value, visit: &mut dyn FnMut(&str, &Value) -> Result<(), 
     }
 }
 
-/// What is done with the body of a use.
+/// Callback for the body of a `TemplatedPolicy` block.
 type Visit<'a> = &'a mut dyn FnMut(&::hcl::Map<String, Value>) -> Result<(), String>;
 
 /// Calls `visit` with an object, or with every object of a list.

@@ -5,18 +5,18 @@ use crate::flags::{Api, Format, Server, no_words};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Params;
 
-/// The command.
+/// The `catalog datacenters` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["catalog", "datacenters"],
     "Lists all known datacenters for this agent",
     "Usage: {program} catalog datacenters [options]
 
-  Lists the datacenters that the agent's servers know, the nearest first.
+  Lists the datacenters known to the servers, nearest first.
 
       $ {program} catalog datacenters",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     words: Vec<String>,

@@ -1,4 +1,4 @@
-//! `catalog`: what the servers know about nodes and services.
+//! `catalog`: lists datacenters, nodes and services.
 
 pub mod datacenters;
 pub mod nodes;
@@ -6,14 +6,14 @@ pub mod services;
 
 use crate::Command;
 
-/// The group.
+/// The `catalog` command group.
 pub static COMMAND: Command = Command::group(
     &["catalog"],
     "Interact with the catalog",
     "Usage: {program} catalog <subcommand> [options] [args]
 
-  Lists what the catalog holds. Some examples; each subcommand has more in its
-  own help.
+  Lists the contents of the catalog. See each subcommand's help for more
+  examples.
 
   All datacenters:
 

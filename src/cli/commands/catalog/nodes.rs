@@ -12,7 +12,7 @@ use std::ffi::OsStr;
 use tribune_client::{Params, Path};
 use tribune_types::value::null_default;
 
-/// The command.
+/// The `catalog nodes` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["catalog", "nodes"],
     "Lists all nodes in the given datacenter",
@@ -31,7 +31,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} catalog nodes -service=redis -near=web1",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Print tagged addresses and metadata as well.
@@ -40,13 +40,13 @@ pub struct Flags {
     /// Filter expression that a node must match; @FILE and - (stdin) are read.
     #[arg(long, value_name = "EXPRESSION")]
     filter: String,
-    /// Sort by round-trip time from this node; _agent stands for the queried agent's node.
+    /// Sort by round-trip time from this node. Use _agent for the queried agent's node.
     #[arg(long, value_parser = chosen, add = Known::Nodes.completer())]
     near: Option<String>,
-    /// Metadata key=value that a node must have. Can be given several times.
+    /// Metadata key=value that a node must have. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     node_meta: Vec<Pair>,
-    /// The id or name of a service; only nodes that run it are listed.
+    /// The ID or name of a service; only nodes that run it are listed.
     #[arg(long, value_parser = chosen, value_name = "ID OR NAME", add = Known::Services.completer())]
     service: Option<String>,
     words: Vec<String>,

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tribune_client::{Params, Path};
 use tribune_types::value::null_default;
 
-/// The command.
+/// The `catalog services` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["catalog", "services"],
     "Lists all registered services in a datacenter",
@@ -27,13 +27,13 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} catalog services -node=web1",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// The id or name of a node; only its services are listed.
+    /// The ID or name of a node; only its services are listed.
     #[arg(long, value_parser = chosen, value_name = "ID OR NAME", add = Known::Nodes.completer())]
     node: Option<String>,
-    /// Metadata key=value that the node of a service must have. Can be given several times.
+    /// Metadata key=value that the node of a service must have. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     node_meta: Vec<Pair>,
     /// Print each service's tags.

@@ -9,13 +9,13 @@ use clap::ValueHint;
 use tribune_client::{Method, Params};
 use tribune_mesh::Kind;
 
-/// The command.
+/// The `config delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["config", "delete"],
     "Delete a centralized config entry",
     "Usage: {program} config delete [options]
 
-  Deletes the config entry with this kind and name, or the one of a file.
+  Deletes the config entry with this kind and name, or the one defined in a file.
 
       $ {program} config delete -kind service-defaults -name web
       $ {program} config delete -filename web.hcl
@@ -25,10 +25,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} config delete -kind service-defaults -name web -cas -modify-index=123",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Delete only if the entry's index is the one given with -modify-index.
+    /// Check-and-set: delete only if the entry's index equals -modify-index.
     #[arg(long)]
     cas: bool,
     /// File with the entry, in HCL or JSON; - for stdin.
@@ -40,7 +40,7 @@ pub struct Flags {
     /// Index for -cas.
     #[arg(long)]
     modify_index: u64,
-    /// Name of the entry; mesh, proxy-defaults and exported-services have only one.
+    /// Name of the entry. Optional for mesh, proxy-defaults and exported-services.
     #[arg(long)]
     name: String,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Kind and name.
+    /// Validates the flags and returns the entry's kind and name.
     fn entry(&self) -> Result<(String, String), Exit> {
         let name = name_or_only(&self.kind, &self.name);
         let [has_file, has_kind, has_name] = [&self.filename, &self.kind, name].map(|value| !value.is_empty());

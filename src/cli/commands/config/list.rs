@@ -9,7 +9,7 @@ use serde_json::Value;
 use tribune_client::Path;
 use tribune_mesh::Kind;
 
-/// The command.
+/// The `config list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["config", "list"],
     "List centralized config entries of a given kind",
@@ -20,13 +20,13 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} config list -kind service-defaults",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Kind of the entries.
     #[arg(long, add = one_of(Kind::NAMES))]
     kind: String,
-    /// Expression that entries must match; only those of the kind service-defaults can be filtered.
+    /// Filter expression. Only service-defaults entries can be filtered.
     #[arg(long)]
     filter: String,
     #[command(flatten)]

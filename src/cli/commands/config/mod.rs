@@ -1,4 +1,4 @@
-//! `config`: entries that hold for the whole service mesh (`spec/cli.md` 12).
+//! `config`: manages config entries (`spec/cli.md` 12).
 
 pub mod delete;
 pub mod list;
@@ -14,17 +14,17 @@ use tribune_mesh::entries::defaults::GLOBAL;
 use tribune_mesh::entries::whole::{EXPORTS, MESH};
 use tribune_mesh::{ConfigEntry, Kind};
 
-/// Path of all entries.
+/// API path of config entries.
 const ENTRIES: &str = "/v1/config";
 
-/// The group.
+/// The `config` command group.
 pub static COMMAND: Command = Command::group(
     &["config"],
-    "Interact with Consul's Centralized Configurations",
+    "Manage centralized config entries",
     "Usage: {program} config <subcommand> [options] [args]
 
-  Manages config entries: how services and proxies behave, who may call whom,
-  and where requests go.
+  Manages config entries, which define service and proxy defaults, intentions
+  and traffic routing.
 
   Create or update an entry from a file:
 
@@ -40,16 +40,16 @@ pub static COMMAND: Command = Command::group(
       $ {program} config delete -kind service-defaults -name web",
 );
 
-/// Path of an entry.
+/// Returns the API path of an entry.
 fn path(kind: &str, name: &str) -> Path {
     match name {
-        // no part of a path can be called so, but it may end like that
+        // A path segment cannot be `.` or `..`, but it can end with them.
         "." | ".." => Path::from(ENTRIES).part(&format!("{kind}/{name}")),
         _ => Path::from(ENTRIES).part(kind).part(name),
     }
 }
 
-/// The name that was given, or that of the only entry of a kind that has one.
+/// Returns `name`, or the fixed name of a singleton kind if `name` is empty.
 fn name_or_only<'n>(kind: &str, name: &'n str) -> &'n str {
     match Kind::parse(kind) {
         Ok(Kind::MeshDefaults) if name.is_empty() => MESH,
@@ -59,24 +59,25 @@ fn name_or_only<'n>(kind: &str, name: &'n str) -> &'n str {
     }
 }
 
-/// The next step for who has named no kind that there is.
+/// Returns a hint that lists the valid kinds, or an empty string if `given` is valid.
 fn kinds(given: &str) -> String {
     match Kind::parse(given) {
         Ok(_) => String::new(),
-        Err(_) => format!("\nKinds are {}.", Kind::NAMES.join(", ")),
+        Err(_) => format!("\nValid kinds are {}.", Kind::NAMES.join(", ")),
     }
 }
 
-/// The entry in a file, as HCL or JSON.
+/// Loads an entry from an HCL or JSON file.
 fn from_file(argument: &str) -> Result<ConfigEntry, Exit> {
     let text = load_file(argument).or_exit("Failed to load data")?;
     parse(&text).or_exit("Failed to decode config entry input")
 }
 
-/// A stored entry that is to be changed, with the index that [`write_entry`] compares; none when there is none.
+/// Reads an entry for a check-and-set update with [`write_entry`]. Returns `None` if it does not
+/// exist.
 ///
 /// # Errors
-/// It cannot be read.
+/// Returns an error if the entry cannot be read.
 pub fn changed_entry(cx: &Context, client: &Client, kind: Kind, name: &str) -> Result<Option<ConfigEntry>, String> {
     let found = match cx.block_on(client.get::<Value>(path(kind.name(), name), Params::new())) {
         Err(error) if error.status() == Some(404) => return Ok(None),
@@ -88,10 +89,10 @@ pub fn changed_entry(cx: &Context, client: &Client, kind: Kind, name: &str) -> R
     Ok(Some(entry))
 }
 
-/// Writes an entry over the one that was read; false if somebody else has changed it since.
+/// Writes an entry with check-and-set. Returns false if it was modified since it was read.
 ///
 /// # Errors
-/// It was refused.
+/// Returns an error if the request fails.
 pub fn write_entry(cx: &Context, client: &Client, entry: &ConfigEntry) -> Result<bool, tribune_client::Error> {
     let params = Params::new().with("cas", entry.modify_index());
     let answer = cx.block_on(client.put(ENTRIES, params, Some(Body::json(entry))))?;
@@ -131,7 +132,7 @@ mod tests {
             ("Kind = \"mesh\" Foo = 1", "1 error occurred:\n\t* invalid config key \"Foo\"\n\n"),
             (
                 "Kind = \"mesh\"\nkind = \"mesh\"",
-                "Failed to decode config entry input: At 2:1: a second Kind begins here; write each into a file of its own",
+                "Failed to decode config entry input: At 2:1: a second Kind begins here; put each in a separate file",
             ),
             ("Kind = \"mesh", "Failed to decode config entry input: At 1:13: literal not terminated"),
         ] {

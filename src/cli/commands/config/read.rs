@@ -9,7 +9,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::Value;
 use tribune_mesh::{ConfigEntry, Kind};
 
-/// The command.
+/// The `config read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["config", "read"],
     "Read a centralized config entry",
@@ -21,13 +21,13 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} config read -kind mesh",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Kind of the entry.
     #[arg(long, add = one_of(Kind::NAMES))]
     kind: String,
-    /// Name of the entry; mesh, proxy-defaults and exported-services have only one.
+    /// Name of the entry. Optional for mesh, proxy-defaults and exported-services.
     #[arg(long)]
     name: String,
     #[command(flatten)]
@@ -48,7 +48,7 @@ impl Run for Flags {
             .block_on(client.get(path(&self.kind, name), self.api.server.params()))
             .map_err(|error| format!("{error}{}", kinds(&self.kind)))
             .or_exit(&format!("Error reading config entry {}/{name}", self.kind))?;
-        // a newer server may know more than this program: then its words are shown as they came
+        // A newer server may return entries that this version cannot parse; print those verbatim.
         cx.output(match ConfigEntry::read(found.clone()) {
             Ok(mut entry) => {
                 let index = |name: &str| found[name].as_u64().unwrap_or_default();

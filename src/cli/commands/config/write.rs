@@ -7,30 +7,30 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use tribune_client::{Body, Params};
 
-/// The command.
+/// The `config write` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["config", "write"],
     "Create or update a centralized config entry",
     "Usage: {program} config write [options] FILE
 
-  Creates or updates the config entry of a file, in HCL or JSON. With - it is
+  Creates or updates the config entry defined in an HCL or JSON file. Use - to
   read from stdin.
 
       $ {program} config write web.hcl
 
-  Only if there is no such entry yet, or only over the one with this index:
+  Write only if the entry does not exist, or only if it has this index:
 
       $ {program} config write -cas web.hcl
       $ {program} config write -cas -modify-index=123 web.hcl",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Write only if the entry's index is the one given with -modify-index.
+    /// Check-and-set: write only if the entry's index equals -modify-index.
     #[arg(long)]
     cas: bool,
-    /// Index for -cas; 0 means that there is no entry yet.
+    /// Index for -cas. 0 means that the entry must not exist.
     #[arg(long)]
     modify_index: u64,
     #[arg(value_hint = ValueHint::AnyPath)]

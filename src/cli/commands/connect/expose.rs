@@ -14,37 +14,37 @@ use tribune_mesh::entries::intentions::CONSUL;
 use tribune_mesh::intention::{Intention, plain_name};
 use tribune_types::go_quote;
 
-/// The command.
+/// The `connect expose` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "expose"],
     "Expose a Connect-enabled service through an Ingress gateway",
     "Usage: {program} connect expose [options]
 
-  Lets callers from outside of the service mesh reach a service at a port of
-  an ingress gateway: changes the config entry of the gateway, and allows it to
-  call the service.
+  Exposes a service to clients outside the mesh on a port of an ingress
+  gateway. Updates the gateway's config entry and creates an intention that
+  allows the gateway to connect to the service.
 
       $ {program} connect expose -ingress-gateway=entrance -service=web -port=8080
       $ {program} connect expose -ingress-gateway=entrance -service=web -port=80 \\
           -protocol=http -host=www.example.com",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Name under which an HTTP service is asked for. Can be given several times.
+    /// Host name that routes to an HTTP service. May be repeated.
     #[arg(long)]
     host: Vec<String>,
-    /// The gateway.
+    /// Name of the ingress gateway.
     #[arg(long, add = Known::Services.completer())]
     ingress_gateway: String,
     /// Port of the gateway.
     #[arg(long)]
     port: i64,
-    /// What is spoken at that port.
+    /// Protocol of the listener.
     #[arg(long, default_value = "tcp", add = one_of(&["grpc", "http", "http2", "tcp"]))]
     protocol: String,
-    /// The service.
+    /// Name of the service to expose.
     #[arg(long, add = Known::Services.completer())]
     service: String,
     words: Vec<String>,
@@ -53,13 +53,13 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Puts the service on its port. True if it was there already.
+    /// Adds the service to the listener. Returns true if it was already present.
     fn add(&self, gateway: &mut IngressGateway, service: &str) -> Result<bool, Exit> {
         let listener = match gateway.listeners.iter_mut().find(|listener| listener.port == self.port) {
             Some(listener) if !listener.protocol.eq_ignore_ascii_case(&self.protocol) => {
                 let (port, protocol) = (self.port, &listener.protocol);
                 let text = format!(
-                    "Listener on port {port} already configured with conflicting protocol {}\nFor a service there: \
+                    "Listener on port {port} already configured with conflicting protocol {}\nTo add a service to this listener, use \
                      -protocol={protocol}",
                     go_quote(protocol)
                 );
@@ -84,7 +84,7 @@ impl Flags {
     }
 }
 
-/// Allows calls, unless there is an intention about them. True if it was made now.
+/// Creates an allow intention unless one exists for the pair. Returns true if it was created.
 fn allow(cx: &Context, client: &Client, from: &str, to: &str) -> Result<bool, tribune_client::Error> {
     match cx.block_on(client.get::<Intention>(EXACT, exactly(from, to))) {
         Ok(_) => return Ok(false),

@@ -9,18 +9,17 @@ mod registered;
 
 use crate::Command;
 
-/// The group.
+/// The `connect` command group.
 pub static COMMAND: Command = Command::group(
     &["connect"],
-    "Interact with Consul Connect",
+    "Interact with the service mesh",
     "Usage: {program} connect <subcommand> [options]
 
-  Runs the proxy of a service, opens ways into the service mesh, and shows and
-  changes the certificate authority, which signs the certificates of services
-  and agents.",
+  Runs sidecar proxies and gateways, exposes services, and manages the
+  certificate authority that signs service and agent certificates.",
 );
 
-/// What is set of a flag.
+/// Returns a flag's value if it is set and not empty.
 fn set(flag: &Option<String>) -> Option<&str> {
     flag.as_deref().filter(|value| !value.is_empty())
 }

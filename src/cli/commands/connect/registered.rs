@@ -1,19 +1,19 @@
-//! Proxies and gateways that are registered with the agent.
+//! Looks up proxies and gateways that are registered with the agent.
 
 use serde_json::Value;
 use std::collections::BTreeMap;
 use tribune_client::{Client, Method, Params};
 use tribune_types::service::CONNECT_PROXY;
 
-/// Access control hides services from who shows no token.
-const NO_TOKEN: &str = " that can be seen without a token: access control is on. Give one that may write the service: \
+/// Hint for when ACLs may hide services because no token was given.
+const NO_TOKEN: &str = " that can be seen without a token: ACLs are enabled. Pass a token with service:write using \
                         -token-file, -token or CONSUL_HTTP_TOKEN";
 
-/// Access control hides services that a token may not read.
+/// Hint for when ACLs filtered out services that the token cannot read.
 const WEAK_TOKEN: &str = " that the token may see: it needs service:write for the service and service:read for its proxy. \
-                          'acl token create -service-identity=NAME' makes such a one";
+                          Create such a token with 'acl token create -service-identity=NAME'";
 
-/// The ids of those services of the agent that are meant, and what may have hidden others.
+/// Returns the IDs of the agent's matching services, and a hint if ACLs may have hidden some.
 async fn registered(
     client: &Client,
     is_meant: impl Fn(&Value) -> bool,
@@ -31,16 +31,17 @@ async fn registered(
     Ok((found, hidden))
 }
 
-/// Whether somebody without a token may see less than there is. Agents tell everybody that access control is off.
+/// Returns whether ACLs are enabled. Agents report that ACLs are disabled even to anonymous
+/// callers.
 async fn has_access_control(client: &Client) -> bool {
     let own = client.send(Method::GET, "/v1/acl/token/self", Params::new(), None).await;
     own.is_ok_and(|own| !String::from_utf8_lossy(&own.body).contains("ACL support disabled"))
 }
 
-/// The id of the only proxy that is registered beside a service.
+/// Returns the ID of a service's only sidecar proxy.
 ///
 /// # Errors
-/// There is none, or more than one; in the reference's words.
+/// Returns Consul's error message if the service has no sidecar or more than one.
 pub async fn sidecar_of(client: &Client, service: &str) -> Result<String, String> {
     let is_beside = |row: &Value| row["Kind"] == CONNECT_PROXY && row["Proxy"]["DestinationServiceID"] == service;
     let found = registered(client, is_beside).await;
@@ -56,10 +57,10 @@ pub async fn sidecar_of(client: &Client, service: &str) -> Result<String, String
     }
 }
 
-/// The id of the only gateway of a kind that is registered, or of the only one of that name.
+/// Returns the ID of the only registered gateway of a kind, optionally filtered by name.
 ///
 /// # Errors
-/// There is none, or more than one.
+/// Returns an error if no gateway or more than one matches.
 pub async fn gateway_of(client: &Client, kind: &str, name: Option<&str>) -> Result<String, String> {
     let found = registered(client, |row| row["Kind"] == kind && name.is_none_or(|name| row["Service"] == name)).await;
     let (found, hidden) = found.map_err(|error| format!("Failed looking up {kind} instances: {error}"))?;

@@ -11,26 +11,26 @@ use std::collections::BTreeMap;
 use tribune_client::{Params, Path};
 use tribune_mesh::intention::{Intention, plain_name};
 
-/// The command.
+/// The `intention check` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "check"],
     "Check whether a connection between two services is allowed.",
     "Usage: {program} intention check [options] SRC DST
 
-  Prints whether the service SRC may call the service DST, and exits with 0
-  if it may and with 1 if not.
+  Prints whether service SRC may connect to service DST. Exits with code 0 if
+  the connection is allowed and 1 if it is denied.
 
       $ {program} intention check web db
 
-  With the intention that decides about it:
+  Also show the matching intention:
 
       $ {program} intention check -explain web db",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Also print the intention that decides, and why it is this one.
+    /// Also print the matching intention and why it takes precedence.
     #[arg(long)]
     explain: bool,
     #[arg(add = Known::Services.completer())]
@@ -39,7 +39,7 @@ pub struct Flags {
     api: Api,
 }
 
-/// Failures differ from a denial.
+/// Exits with code 2, to distinguish failures from a denial.
 fn failed(text: String) -> Exit {
     Exit { code: 2, ..Exit::error(text) }
 }
@@ -63,10 +63,10 @@ impl Run for Flags {
                 Ok(found) => {
                     cx.output(explain(found.values().flatten(), plain_name(source).unwrap_or(source), allowed));
                 }
-                // who may ask whether a call is allowed need not see the rules about it
+                // A token that may check a connection may still lack permission to read intentions.
                 Err(error) if error.status() == Some(403) => {
                     cx.error(format!(
-                        "The token may not read the intentions about {destination}, so nothing more is told."
+                        "Cannot explain the result: the token may not read the intentions for {destination}."
                     ));
                 }
                 Err(error) => return Err(trouble(error)),
@@ -76,25 +76,26 @@ impl Run for Flags {
     }
 }
 
-/// The first intention about a caller decides: they come in the order of their precedence.
+/// Explains a decision. `intentions` are sorted by precedence, so the first match for `source`
+/// applies.
 fn explain<'a>(mut intentions: impl Iterator<Item = &'a Intention>, source: &str, allowed: bool) -> String {
     let Some(rule) = intentions.find(|intention| intention.is_from(source)) else {
         let policy = if allowed { "allows" } else { "denies" };
         return format!(
-            "No intention is about these services: the default policy decides, and {policy} the call.\nThat is \
-             default_intention_policy of the servers, or acl.default_policy where it is not set."
+            "No intention matches these services: the default policy {policy} the connection.\nIt is set by the \
+             servers' default_intention_policy, or else by acl.default_policy."
         );
     };
     let decides = match rule.permissions.len() {
-        0 => "decides",
-        _ => "decides request by request, which counts as denied here",
+        0 => "applies",
+        _ => "has L7 permissions, which this check treats as denied",
     };
     let id = if rule.id.is_empty() { String::new() } else { format!(", id {}", rule.id) };
     let why = match (rule.source_name.as_str(), rule.destination_name.as_str()) {
-        ("*", "*") => "It is about all services, and no more exact one is about these two.",
-        ("*", _) => "It is about all callers of this service, and none names this caller.",
-        (_, "*") => "It is about all that this caller does, and none is about the service that is called.",
-        _ => "It names both services, and nothing is more exact.",
+        ("*", "*") => "It matches all services, and no more specific intention matches this pair.",
+        ("*", _) => "It matches all sources of this destination, and no intention names this source.",
+        (_, "*") => "It matches all destinations of this source, and no intention for this destination matches.",
+        _ => "It names both services, which has the highest precedence.",
     };
     let mut text = format!("The intention {} {decides} (precedence {}{id}).\n{why}", line(rule), rule.precedence);
     for permission in &rule.permissions {
@@ -119,9 +120,9 @@ mod tests {
         };
         let all = [intention("web", "allow", 9), intention("*", "deny", 8)];
         for (from, source, wanted) in [
-            (0, "web", "The intention web => db (allow) decides (precedence 9).\nIt names both services, "),
-            (0, "api", "The intention * => db (deny) decides (precedence 8).\nIt is about all callers of this service"),
-            (2, "api", "No intention is about these services: the default policy decides, and denies the call.\n"),
+            (0, "web", "The intention web => db (allow) applies (precedence 9).\nIt names both services, "),
+            (0, "api", "The intention * => db (deny) applies (precedence 8).\nIt matches all sources of this destination"),
+            (2, "api", "No intention matches these services: the default policy denies the connection.\n"),
         ] {
             let text = explain(all[from..].iter(), source, false);
             assert!(text.starts_with(wanted), "{text}");

@@ -9,7 +9,7 @@ use tribune_client::{Body, Client, Method, Params, os_text};
 use tribune_mesh::entries::intentions::CONSUL;
 use tribune_mesh::intention::{Intention, plain_name};
 
-/// The command.
+/// The `intention create` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "create"],
     "Create intentions for service connections.",
@@ -21,29 +21,29 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} intention create web db
       $ {program} intention create -deny '*' db
 
-  From files with an intention in JSON each:
+  Create intentions from JSON files, one per file:
 
       $ {program} intention create -file one.json two.json
 
-  An intention that is there already is an error, unless -replace is given.",
+  It is an error if the intention already exists, unless -replace is given.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Allow the calls; this is the default.
+    /// Allow connections. This is the default.
     #[arg(long)]
     allow: bool,
-    /// Deny the calls.
+    /// Deny connections.
     #[arg(long)]
     deny: bool,
-    /// The arguments are files with intentions in JSON.
+    /// Treat the arguments as JSON files that contain intentions.
     #[arg(long)]
     file: bool,
-    /// Metadata of the intention, key=value. Can be given several times.
+    /// Metadata of the intention, key=value. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     meta: Vec<Pair>,
-    /// Replace an intention for the same services, with all that it says.
+    /// Overwrite an existing intention with the same source and destination.
     #[arg(long)]
     replace: bool,
     #[arg(add = Known::Services.completer())]
@@ -103,7 +103,7 @@ impl Run for Flags {
             if let Err(error) = answer.and_then(|answer| answer.success()) {
                 let names = exactly(&intention.source_name, &intention.destination_name);
                 let is_known = !self.replace && exists(cx, &client, names).unwrap_or(false);
-                let next = if is_known { "\nThere is one for these services: -replace changes it." } else { "" };
+                let next = if is_known { "\nAn intention already exists for these services. Use -replace to overwrite it." } else { "" };
                 return Err(Exit::error(format!("Error creating intention {shown:?}: {error}{next}")));
             }
             cx.output(format!("Created: {shown}"));
@@ -112,7 +112,7 @@ impl Run for Flags {
     }
 }
 
-/// Writes an intention over the one for the same services; false when there is none.
+/// Overwrites the intention with the same source and destination. Returns false if none exists.
 fn replace(cx: &Context, client: &Client, intention: &Intention) -> Result<bool, Exit> {
     let (source, destination) = (&intention.source_name, &intention.destination_name);
     let names = || exactly(source, destination);
@@ -122,7 +122,7 @@ fn replace(cx: &Context, client: &Client, intention: &Intention) -> Result<bool,
         found => found.or_exit(&format!("Error looking up intention for replacement {between}"))?,
     };
     let written = match found.id.as_str() {
-        // one without an id belongs to a config entry
+        // An intention without an ID is defined in a config entry.
         "" => cx.block_on(client.put(EXACT, names(), Some(Body::json(intention)))),
         id => cx.block_on(client.put(with_id(id), Params::new(), Some(Body::json(intention)))),
     };

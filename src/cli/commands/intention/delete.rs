@@ -7,19 +7,19 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Method;
 
-/// The command.
+/// The `intention delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "delete"],
     "Delete an intention.",
     "Usage: {program} intention delete [options] SRC DST
        {program} intention delete [options] ID
 
-  Deletes the intention for exactly these services, or the one with this id.
+  Deletes the intention for exactly these services, or the one with this ID.
 
       $ {program} intention delete web db",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(add = Known::Services.completer())]
@@ -35,7 +35,7 @@ impl Run for Flags {
         if let [source, destination] = self.words.as_slice()
             && !exists(cx, &client, exactly(source, destination)).or_exit("Error deleting the intention")?
         {
-            // scripts that clean up twice have what they want
+            // Deleting is idempotent, so cleanup scripts can run twice.
             cx.output(format!("There is no intention for exactly {source} and {destination}."));
             return Ok(());
         }

@@ -10,19 +10,19 @@ use crate::{Command, Context, Exit, Run};
 use chrono::{DateTime, Local};
 use tribune_mesh::intention::Intention;
 
-/// The command.
+/// The `intention get` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "get"],
     "Show information about an intention.",
     "Usage: {program} intention get [options] SRC DST
        {program} intention get [options] ID
 
-  Prints the intention for exactly these services, or the one with this id.
+  Prints the intention for exactly these services, or the one with this ID.
 
       $ {program} intention get web db",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(add = Known::Services.completer())]
@@ -49,7 +49,7 @@ impl Run for Flags {
 }
 
 impl Flags {
-    /// What was asked for.
+    /// Describes the requested intention for error messages.
     fn what(&self) -> String {
         match self.words.as_slice() {
             [source, destination] => format!("source {source:?} and destination {destination:?}"),
@@ -68,7 +68,7 @@ fn table(intention: &Intention) -> String {
         }
     }
     rows.extend(intention.meta.iter().map(|(key, value)| row![format!("Meta[{key}]:"), value]));
-    // those of config entries have no time
+    // Intentions from config entries have no creation time.
     let time = DateTime::from_timestamp(intention.created_at.unix(), 0).filter(|_| !intention.created_at.is_zero());
     if let Some(time) = time {
         rows.push(row!["Created At:", time.with_timezone(&Local).format("%A, %d-%b-%y %H:%M:%S %Z")]);

@@ -8,16 +8,16 @@ use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_mesh::intention::Intention;
 
-/// The command.
+/// The `intention list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "list"],
     "List intentions.",
     "Usage: {program} intention list [options]
 
-  Prints all intentions. Those that were written as config entries have no id.",
+  Prints all intentions. Those that were written as config entries have no ID.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

@@ -9,26 +9,26 @@ use std::collections::BTreeMap;
 use tribune_client::Path;
 use tribune_mesh::intention::Intention;
 
-/// The command.
+/// The `intention match` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["intention", "match"],
     "Show intentions that match a source or destination.",
     "Usage: {program} intention match [options] SRC|DST
 
-  Prints the intentions about calls of a service, or by it with -source, in
-  the order in which they count.
+  Prints the intentions that match a destination service, or a source service
+  with -source, in order of precedence.
 
       $ {program} intention match db
       $ {program} intention match -source web",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// The service is the one that is called; this is the default.
+    /// Match the service as the destination. This is the default.
     #[arg(long)]
     destination: bool,
-    /// The service is the one that calls.
+    /// Match the service as the source.
     #[arg(long)]
     source: bool,
     #[arg(add = Known::Services.completer())]

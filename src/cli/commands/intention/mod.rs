@@ -1,4 +1,4 @@
-//! `intention`: who may call whom in the service mesh (`spec/cli.md` 16).
+//! `intention`: manages service-to-service authorization (`spec/cli.md` 16).
 
 pub mod check;
 pub mod create;
@@ -11,36 +11,36 @@ use crate::{Command, Context, Exit};
 use tribune_client::{Client, Error, Params, Path};
 use tribune_mesh::intention::Intention;
 
-/// Path of all intentions.
+/// API path of intentions.
 const INTENTIONS: &str = "/v1/connect/intentions";
-/// Path of the one for two names.
+/// API path of the intention with an exact source and destination.
 pub const EXACT: &str = "/v1/connect/intentions/exact";
 
-/// The group.
+/// The `intention` command group.
 pub static COMMAND: Command = Command::group(
     &["intention"],
     "Interact with Connect service intentions",
     "Usage: {program} intention <subcommand> [options] [args]
 
-  Manages who may call whom in the service mesh. A service is named by its
-  name; * stands for all.
+  Manages intentions, which control the services that may connect to each
+  other in the mesh. The name * matches all services.
 
-  Allow web to call db, and look whether it may:
+  Allow web to connect to db, then check the result:
 
       $ {program} intention create web db
       $ {program} intention check web db
 
-  List what is decided about calls of db, in the order in which it counts:
+  List the intentions that apply to db, in order of precedence:
 
       $ {program} intention match db",
 );
 
-/// Path of the intention with an id.
+/// Returns the API path of the intention with the given ID.
 fn with_id(id: &str) -> Path {
     Path::from(INTENTIONS).part(id)
 }
 
-/// Where the one is that the words of a command name: by its id, or by its two services.
+/// Returns the path and query that select an intention by ID, or by source and destination.
 fn meant(words: &[String]) -> Result<(Path, Params), Exit> {
     match words {
         [id] => Ok((with_id(id), Params::new())),
@@ -49,7 +49,7 @@ fn meant(words: &[String]) -> Result<(Path, Params), Exit> {
     }
 }
 
-/// Whether there is one for these two names.
+/// Returns whether an intention exists for the source and destination in `names`.
 fn exists(cx: &Context, client: &Client, names: Params) -> Result<bool, Error> {
     match cx.block_on(client.get::<Intention>(EXACT, names)) {
         Err(error) if error.status() == Some(404) => Ok(false),
@@ -57,23 +57,23 @@ fn exists(cx: &Context, client: &Client, names: Params) -> Result<bool, Error> {
     }
 }
 
-/// Parameters that name the intention for two names.
+/// Returns the query parameters for an exact source and destination.
 pub fn exactly(source: &str, destination: &str) -> Params {
     Params::new().with("source", source).with("destination", destination)
 }
 
-/// The next step for who wants to change what holds for a service of another cluster.
+/// Returns a hint on how to change intentions whose source is in a peered cluster.
 fn of_peer(source: &str) -> &'static str {
     match source.starts_with("peer:") {
         true => {
-            "\nCallers of other clusters are changed with 'config write', in the service-intentions of the service that is called: \
+            "\nFor sources in a peered cluster, use 'config write' on the destination's service-intentions entry: \
              Sources = [{ Name = \"web\" Peer = \"east\" Action = \"allow\" }]"
         }
         false => "",
     }
 }
 
-/// What an intention decides: `allow`, `deny`, or how many permissions it has.
+/// Formats the action: `allow`, `deny`, or the number of L7 permissions.
 fn action(intention: &Intention) -> String {
     match intention.permissions.len() {
         0 => intention.action.clone(),
@@ -82,7 +82,7 @@ fn action(intention: &Intention) -> String {
     }
 }
 
-/// Who calls: the name of a service, with its cluster if that is another one.
+/// Formats the source service, with its peer if it has one.
 fn source(intention: &Intention) -> String {
     match intention.source_peer.as_str() {
         "" => intention.source_name.clone(),
@@ -90,7 +90,7 @@ fn source(intention: &Intention) -> String {
     }
 }
 
-/// `web => db (allow)`.
+/// Formats an intention as `web => db (allow)`.
 fn line(intention: &Intention) -> String {
     let (source, destination) = (source(intention), &intention.destination_name);
     format!("{source} => {destination} ({})", action(intention))

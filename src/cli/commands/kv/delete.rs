@@ -1,4 +1,4 @@
-//! `kv delete`: a key, a key at an index, or a prefix (`spec/cli.md` 18).
+//! `kv delete`: deletes a key or a prefix (`spec/cli.md` 18).
 
 use super::without_slash;
 use crate::connect::connect;
@@ -7,14 +7,14 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Params;
 
-/// The command.
+/// The `kv delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "delete"],
     "Removes data from the KV store",
     "Usage: {program} kv delete [options] KEY_OR_PREFIX
 
-  Deletes a key; one that does not exist is no error. With -recurse, deletes
-  all keys that begin with a prefix; the prefix / stands for all there are.
+  Deletes a key. It is not an error if the key does not exist. With -recurse,
+  deletes all keys with a prefix; the prefix / matches every key.
 
       $ {program} kv delete foo
       $ {program} kv delete -recurse foo/
@@ -24,10 +24,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} kv delete -cas -modify-index=844 foo",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Delete only if the key's index is the one given with -modify-index.
+    /// Check-and-set: delete only if the key's index equals -modify-index.
     #[arg(long)]
     cas: bool,
     /// Index for -cas.
@@ -49,7 +49,7 @@ impl Run for Flags {
         let refusals = [
             (
                 recurse && self.words.iter().all(String::is_empty),
-                "Error! The prefix is empty. Give / to delete all keys of the store.",
+                "Error! The prefix is empty. Pass / to delete all keys.",
             ),
             (key.is_empty() && !recurse, "Error! Missing KEY argument"),
             (

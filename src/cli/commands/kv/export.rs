@@ -1,4 +1,4 @@
-//! `kv export`: a tree as JSON that `kv import` reads (`spec/cli.md` 18).
+//! `kv export`: prints a tree as JSON for `kv import` (`spec/cli.md` 18).
 
 use super::without_slash;
 use crate::connect::connect;
@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tribune_client::kv::KvPair;
 
-/// The command.
+/// The `kv export` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "export"],
     "Exports a tree from the KV store as JSON",
@@ -25,7 +25,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   `{program} kv import` reads the result.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(num_args = 0..=1, add = Known::Keys.completer())]

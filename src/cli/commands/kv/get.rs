@@ -1,4 +1,4 @@
-//! `kv get`: a value, a table of an entry, or what is below a prefix (`spec/cli.md` 18).
+//! `kv get`: reads a key or lists a prefix (`spec/cli.md` 18).
 
 use super::without_slash;
 use crate::connect::connect;
@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tribune_client::kv::KvPair;
 
-/// The command.
+/// The `kv get` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "get"],
     "Retrieves or lists data from the KV store",
@@ -23,7 +23,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
 
       $ {program} kv get foo
 
-  Everything that is known about the key, its ModifyIndex and flags included:
+  Include the key's metadata, such as its ModifyIndex and flags:
 
       $ {program} kv get -detailed foo
 
@@ -32,21 +32,22 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} kv get -recurse foo
       $ {program} kv get -keys foo
 
-  Keys in any folder that have words in their name:
+  Search key names at any depth:
 
       $ {program} kv get -keys -contains='timeout web'",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Print the value in base64.
     #[arg(long)]
     base64: bool,
-    /// With -keys: search all folders below the prefix for names with these words, in any order and case. At most 1000 are found.
+    /// With -keys, search at any depth for key names that contain these words, in any order and
+    /// ignoring case. Returns at most 1000 keys.
     #[arg(long, value_parser = chosen, value_name = "WORDS")]
     contains: Option<String>,
-    /// Print all that is known about the key, not the value alone.
+    /// Print the key's metadata as well as its value.
     #[arg(long)]
     detailed: bool,
     /// List the keys below the prefix, without values.
@@ -55,7 +56,7 @@ pub struct Flags {
     /// Print all keys below the prefix with their values.
     #[arg(long)]
     recurse: bool,
-    /// String at which -keys folds the keys of a level into one.
+    /// With -keys, list keys only up to this separator.
     #[arg(long, value_name = "STRING", default_value = "/")]
     separator: String,
     #[arg(num_args = 0..=1, add = Known::Keys.completer())]
@@ -74,13 +75,13 @@ impl Run for Flags {
             return Err(Exit::error("Error! Missing KEY argument"));
         }
         if self.contains.is_some() && (!keys || recurse) {
-            return Err(Exit::error("Error! -contains searches names of keys: it goes with -keys alone"));
+            return Err(Exit::error("Error! -contains requires -keys and cannot be combined with -recurse"));
         }
         let client = connect(cx, &self.api)?;
         let mut params = self.api.server.params();
         let query_error = "Error querying Consul agent";
         if keys && !recurse {
-            // who searches wants the names, not the folders that they are in
+            // A search returns full key names, not their common prefixes.
             let separator = if self.contains.is_some() { "" } else { &self.separator };
             if let Some(words) = &self.contains {
                 params = params.with("contains", words);
@@ -132,7 +133,7 @@ fn value(pair: &KvPair, base64: bool) -> Vec<u8> {
     if base64 { STANDARD.encode(&pair.value.0).into_bytes() } else { pair.value.0.to_vec() }
 }
 
-/// The table of `-detailed`; the value is put last as raw bytes.
+/// Formats the `-detailed` table. The value comes last, as raw bytes.
 fn table(pair: &KvPair, base64: bool, with_value: bool) -> Vec<u8> {
     let session = if pair.session.is_empty() { "-" } else { &pair.session };
     let rows = [

@@ -9,24 +9,24 @@ use crate::{Command, Context, Exit, OrExit, Run, data};
 use std::ffi::OsString;
 use tribune_client::Params;
 
-/// The command.
+/// The `kv import` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "import"],
     "Imports a tree stored as JSON to the KV store",
     "Usage: {program} kv import [DATA]
 
   Writes the keys of a JSON export. DATA is the JSON itself, @FILE for the
-  content of a file, or - for stdin. Existing keys are overwritten, others
-  stay.
+  content of a file, or - for stdin. Existing keys with the same names are
+  overwritten; other keys are not affected.
 
       $ {program} kv import @backup.json
       $ {program} kv export vault | {program} kv import -prefix=copy -",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Put in front of every key of the import.
+    /// Prefix to prepend to every imported key.
     #[arg(long, add = Known::Keys.completer())]
     prefix: String,
     words: Vec<OsString>,
@@ -54,19 +54,19 @@ impl Run for Flags {
                     cx.output(format!("Imported: {key}"));
                     continue;
                 }
-                Ok(false) => "the server did not take it".to_owned(),
+                Ok(false) => "the server rejected the write".to_owned(),
                 Err(error) => error.to_string(),
             };
             return Err(Exit::error(format!(
-                "Error! Failed writing data for key {key}: {failure}\n{written} of {total} keys were written, this one and those \
-             behind it were not"
+                "Error! Failed writing data for key {key}: {failure}\n{written} of {total} keys were written; this key and the \
+             remaining ones were not"
             )));
         }
         Ok(())
     }
 }
 
-/// The keys to write with their flags and values. Nothing is written when one of them cannot be read.
+/// Decodes all entries up front, so that nothing is written if one is invalid.
 fn entries(flags: &Flags, text: &[u8]) -> Result<Vec<(String, u64, Vec<u8>)>, Exit> {
     let entries: Option<Vec<Entry>> = serde_json::from_slice(text).or_exit("Cannot unmarshal data")?;
     let read = |entry: Entry| match decode(entry.value.as_bytes()) {
@@ -76,7 +76,7 @@ fn entries(flags: &Flags, text: &[u8]) -> Result<Vec<(String, u64, Vec<u8>)>, Ex
     entries.unwrap_or_default().into_iter().map(read).collect()
 }
 
-/// A key below a prefix, byte for byte: keys are no paths, in which `a//b` would be `a/b`.
+/// Prepends a prefix without normalizing: unlike paths, `a//b` and `a/b` are different keys.
 fn join(prefix: &str, key: &str) -> String {
     let separator = if prefix.is_empty() || prefix.ends_with('/') { "" } else { "/" };
     format!("{prefix}{separator}{key}")

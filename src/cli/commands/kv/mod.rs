@@ -11,14 +11,14 @@ use base64::DecodeError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// The group.
+/// The `kv` command group.
 pub static COMMAND: Command = Command::group(
     &["kv"],
     "Interact with the key-value store",
     "Usage: {program} kv <subcommand> [options] [args]
 
-  Reads and writes the key-value store. Some examples; each subcommand has
-  more in its own help.
+  Reads and writes the key-value store. See each subcommand's help for more
+  examples.
 
   Write the value \"5\" to a key, creating it if necessary:
 
@@ -28,7 +28,7 @@ pub static COMMAND: Command = Command::group(
 
       $ {program} kv get redis/config/connections
 
-  Show everything that is known about the key:
+  Show the key's metadata:
 
       $ {program} kv get -detailed redis/config/connections
 
@@ -37,12 +37,12 @@ pub static COMMAND: Command = Command::group(
       $ {program} kv delete redis/config/connections",
 );
 
-/// Keys are written without a leading slash; one that was typed is dropped.
+/// Strips a leading slash, since keys are stored without one.
 fn without_slash(key: &str) -> &str {
     key.strip_prefix('/').unwrap_or(key)
 }
 
-/// Decodes base64 as Go does: line ends are skipped; what was whole before an error is kept.
+/// Decodes base64 like Go: skips line breaks, and returns the bytes decoded before an error.
 fn decode(text: &[u8]) -> (Vec<u8>, Option<String>) {
     let text: Vec<u8> = text.iter().copied().filter(|b| !matches!(b, b'\r' | b'\n')).collect();
     let error = match STANDARD.decode(&text) {

@@ -1,4 +1,4 @@
-//! `kv put`: a write, a compare-and-set, or a lock step (`spec/cli.md` 18).
+//! `kv put`: writes a key, optionally with check-and-set or a lock operation (`spec/cli.md` 18).
 
 use super::decode;
 use crate::connect::connect;
@@ -8,7 +8,7 @@ use crate::{Command, Context, Exit, Run, data};
 use std::ffi::OsString;
 use tribune_client::Params;
 
-/// The command.
+/// The `kv put` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["kv", "put"],
     "Sets or updates data in the KV store",
@@ -25,12 +25,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
 
       $ {program} kv put -cas -modify-index=844 webapp/conf/count 6
 
-  As a lock of a session:
+  Acquire the key's lock for a session:
 
       $ {program} kv put -acquire -session=1c83e5ed webapp/lock",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Take the lock on the key for the session given with -session.
@@ -39,10 +39,10 @@ pub struct Flags {
     /// DATA is base64; the decoded bytes are written.
     #[arg(long)]
     base64: bool,
-    /// Write only if the key's index is the one given with -modify-index.
+    /// Check-and-set: write only if the key's index equals -modify-index.
     #[arg(long)]
     cas: bool,
-    /// Number to keep with the key; its meaning is the client's own. The default is 0.
+    /// Opaque number to store with the key. The default is 0.
     #[arg(long)]
     flags: u64,
     /// Index for -cas; 0 writes only if the key does not exist.

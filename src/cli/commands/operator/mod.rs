@@ -1,4 +1,4 @@
-//! `operator`: tools for those who run the cluster.
+//! `operator`: cluster administration commands.
 
 pub mod autopilot;
 pub mod raft;
@@ -7,13 +7,13 @@ pub mod usage;
 
 use crate::Command;
 
-/// The group.
+/// The `operator` command group.
 pub static COMMAND: Command = Command::group(
     &["operator"],
-    "Provides cluster-level tools for Consul operators",
+    "Provides cluster-level tools for operators",
     "Usage: {program} operator <subcommand> [options]
 
-  Tools for those who run the cluster: the consensus of the servers, their
-  automatic management, and usage figures. With ACLs on, a token with
-  operator permissions is needed. Use them with care.",
+  Cluster administration tools for Raft, Autopilot and usage statistics. If
+  ACLs are enabled, they require a token with operator permissions. Use them
+  with care.",
 );

@@ -6,7 +6,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::Value;
 use tribune_client::Method;
 
-/// The command.
+/// The `operator resume-replication` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "resume-replication"],
     "Resume replication after the primary lost state",

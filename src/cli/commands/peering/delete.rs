@@ -7,22 +7,22 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Method, Params, Path};
 
-/// The command.
+/// The `peering delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["peering", "delete"],
     "Delete a peering connection",
     "Usage: {program} peering delete [options]
 
-  Ends a peering: the services of the other cluster are gone here, and those of
-  this one there. The other cluster keeps a peering that says so.
+  Deletes a peering. Imported services are removed from both clusters. The peer
+  keeps its peering record, marked as terminated.
 
       $ {program} peering delete -name=east",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Name of the other cluster.
+    /// Name of the peer.
     #[arg(long, add = Known::Peers.completer())]
     name: String,
     words: Vec<String>,
@@ -36,7 +36,7 @@ impl Run for Flags {
         named(&self.name)?;
         let client = connect_saying(cx, &self.api, "Error connecting to Consul agent")?;
         if is_missing(cx, &client, &self.name) {
-            // scripts that clean up twice have what they want
+            // Deleting is idempotent, so cleanup scripts can run twice.
             cx.output(format!("There is no peering with the name {}.", self.name));
             return Ok(());
         }

@@ -7,21 +7,21 @@ use crate::names::Known;
 use crate::output::json;
 use crate::{Command, Context, Exit, Run};
 
-/// The command.
+/// The `peering exported-services` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["peering", "exported-services"],
     "Lists exported services to a peer",
     "Usage: {program} peering exported-services [options]
 
-  Lists the services that another cluster may use.
+  Lists the services exported to a peer.
 
       $ {program} peering exported-services -name=east",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Name of the other cluster.
+    /// Name of the peer.
     #[arg(long, add = Known::Peers.completer())]
     name: String,
     #[command(flatten)]

@@ -8,29 +8,30 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::{Value, json};
 use tribune_client::{Body, Method, Params, Path};
 
-/// The command.
+/// The `peering generate-token` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["peering", "generate-token"],
     "Generate a peering token",
     "Usage: {program} peering generate-token [options]
 
-  Makes a token for another cluster, and prints it. Whoever has it can become
-  this peer, once: hand it on as you would a password. A new token for the same
-  name replaces the one before.
+  Generates and prints a peering token for another cluster. Anyone who has the
+  token can use it once to become this peer, so treat it like a password. A new
+  token for the same name replaces the previous one.
 
       $ {program} peering generate-token -name=east",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Name that the other cluster gets in this one.
+    /// Local name for the peer.
     #[arg(long)]
     name: String,
-    /// Metadata of the peering, key=value. Can be given several times.
+    /// Metadata of the peering, key=value. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     meta: Vec<Pair>,
-    /// Addresses at which the other cluster finds the servers, such as those of a load balancer; with commas between them.
+    /// Comma-separated addresses that the peer dials instead of the servers' own, such as a load
+    /// balancer's.
     #[arg(long, value_name = "HOST:PORT,...")]
     server_external_addresses: String,
     #[command(flatten)]

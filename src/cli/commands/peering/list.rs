@@ -9,17 +9,17 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::Value;
 use tribune_client::Params;
 
-/// The command.
+/// The `peering list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["peering", "list"],
     "List peering connections",
     "Usage: {program} peering list [options]
 
-  Lists the clusters that are peers, how the connections are, and how many
-  services are shared.",
+  Lists all peerings with their state and the number of imported and exported
+  services.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

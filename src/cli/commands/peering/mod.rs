@@ -1,4 +1,4 @@
-//! `peering`: clusters that use services of each other (`spec/cli.md` 22).
+//! `peering`: manages cluster peering (`spec/cli.md` 22).
 
 pub mod delete;
 pub mod establish;
@@ -14,36 +14,36 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use tribune_client::{Client, Params, Path};
 
-/// Where the peerings are.
+/// API path of peerings.
 const PEERING: &str = "/v1/peering";
 
-/// The group.
+/// The `peering` command group.
 pub static COMMAND: Command = Command::group(
     &["peering"],
-    "Create and manage peering connections between Consul clusters and admin partitions",
+    "Create and manage peering connections between clusters",
     "Usage: {program} peering <subcommand> [options]
 
-  Clusters that are peers let each other use services: those that
-  exported-services names for a peer. One cluster makes a token, the other one
-  uses it:
+  Peered clusters can use the services that each exports to the other with the
+  exported-services config entry. One cluster generates a token, and the other
+  uses it to establish the peering:
 
       $ {program} peering generate-token -name=east
       $ {program} peering establish -name=west -peering-token=TOKEN
 
-  How they are, and the end of it:
+  List, inspect and delete peerings:
 
       $ {program} peering list
       $ {program} peering read -name=east
       $ {program} peering delete -name=east",
 );
 
-/// Whether the agent says that there is no peering with this name.
+/// Returns whether the agent reports that the peering does not exist.
 pub fn is_missing(cx: &Context, client: &Client, name: &str) -> bool {
     let found = cx.block_on(client.get::<Value>(Path::from(PEERING).part(name), Params::new()));
     found.is_err_and(|error| error.status() == Some(404))
 }
 
-/// How an answer is printed. The reference refuses other formats here in other words than elsewhere.
+/// The `-format` flag of the peering commands, for which Consul has a different error message.
 #[derive(clap::Args)]
 struct Format {
     /// Output format: pretty or json.
@@ -52,7 +52,7 @@ struct Format {
 }
 
 impl Format {
-    /// Refuses other formats; true for JSON.
+    /// Returns true for JSON, and an error for an unknown format.
     fn is_json(&self) -> Result<bool, Exit> {
         match self.format.as_str() {
             "pretty" => Ok(false),
@@ -62,7 +62,7 @@ impl Format {
     }
 }
 
-/// A peering, as far as it is printed.
+/// The fields of a peering that are printed.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Peering {
@@ -97,7 +97,7 @@ fn named(name: &str) -> Result<(), Exit> {
     if name.is_empty() { Err(Exit::error("Missing the required -name flag")) } else { Ok(()) }
 }
 
-/// A peering as the API gives it.
+/// Fetches a peering as raw JSON.
 fn find(cx: &Context, client: &Client, name: &str) -> Result<Value, Exit> {
     match cx.block_on(client.get::<Value>(Path::from(PEERING).part(name), Params::new())) {
         Err(error) if error.status() == Some(404) => Err(Exit::error(format!("No peering with name {name} found."))),

@@ -8,21 +8,21 @@ use crate::output::{json, time};
 use crate::{Command, Context, Exit, Run};
 use std::fmt::Write;
 
-/// The command.
+/// The `peering read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["peering", "read"],
     "Read a peering connection",
     "Usage: {program} peering read [options]
 
-  Prints what is known of another cluster.
+  Prints the details of a peering.
 
       $ {program} peering read -name=east",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Name of the other cluster.
+    /// Name of the peer.
     #[arg(long, add = Known::Peers.completer())]
     name: String,
     #[command(flatten)]
@@ -46,7 +46,7 @@ impl Run for Flags {
 
 fn pretty(peering: &Peering) -> String {
     let mut text = format!("Name:         {}\nID:           {}\n", peering.name, peering.id);
-    let mut line = |args: std::fmt::Arguments<'_>| text.write_fmt(args).expect("a text takes everything");
+    let mut line = |args: std::fmt::Arguments<'_>| text.write_fmt(args).expect("writing to a String cannot fail");
     if let Some(at) = &peering.deleted_at {
         line(format_args!("DeletedAt:    {at}\n"));
     }

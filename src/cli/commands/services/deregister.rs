@@ -7,23 +7,23 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 use tribune_client::{Params, Path};
 
-/// The command.
+/// The `services deregister` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["services", "deregister"],
     "Deregister services with the local agent",
     "Usage: {program} services deregister [options] [FILE...]
 
-  Removes the services of files in the format of the agent's configuration,
-  or the one with an id, from the agent.
+  Deregisters a service by ID, or the services defined in agent configuration
+  files.
 
       $ {program} services deregister -id=web
       $ {program} services deregister web.hcl db.json",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Id of the service to remove.
+    /// ID of the service to remove.
     #[arg(long, add = Known::ServiceIds.completer())]
     id: String,
     #[arg(value_hint = ValueHint::AnyPath)]

@@ -12,28 +12,28 @@ use tribune_mesh::entries::whole::EXPORTS;
 use tribune_mesh::entries::whole::{Consumer, ExportedService};
 use tribune_types::go_quote;
 
-/// The command.
+/// The `services export` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["services", "export"],
     "Export a service to peers or partitions",
     "Usage: {program} services export [options]
 
-  Lets other clusters use a service: adds them to the config entry
-  exported-services. Those that may use it already stay.
+  Exports a service to peers by adding them to the exported-services config
+  entry. Existing consumers are preserved.
 
       $ {program} services export -name=web -consumer-peers=east,west",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// The service.
+    /// Name of the service to export.
     #[arg(long, add = Known::Services.completer())]
     name: String,
-    /// Names of the clusters, with commas between them.
+    /// Comma-separated names of the peers.
     #[arg(long, value_name = "PEER,...")]
     consumer_peers: String,
-    /// Admin partitions; only Consul Enterprise has any.
+    /// Comma-separated admin partitions. Partitions exist only in Consul Enterprise.
     #[arg(long, value_name = "PARTITION,...")]
     consumer_partitions: String,
     words: Vec<String>,
@@ -41,7 +41,7 @@ pub struct Flags {
     api: Api,
 }
 
-/// Names with commas between them.
+/// Splits a comma-separated list.
 fn split(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(move |_| !text.is_empty())
 }
@@ -64,7 +64,7 @@ impl Flags {
         Ok(peers.chain(partitions).collect())
     }
 
-    /// `to cluster peers "a,b" and to partitions "p"`.
+    /// Describes the consumers, such as `to cluster peers "a,b" and to partitions "p"`.
     fn whom(&self) -> String {
         let parts = [("cluster peers", &self.consumer_peers), ("partitions", &self.consumer_partitions)];
         let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
@@ -97,7 +97,7 @@ impl Run for Flags {
             Err(error) => Err(Exit::error(format!("Error writing config entry: {error}"))),
             Ok(false) => Err(Exit::error("Config entry was changed during update. Please try again")),
             Ok(true) => {
-                // one may be exported to before it is there
+                // A service can be exported before the peering exists.
                 for peer in split(&self.consumer_peers).filter(|peer| is_missing(cx, &client, peer)) {
                     cx.error(format!("WARNING: there is no peering with the name {} yet", go_quote(peer)));
                 }

@@ -9,22 +9,22 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_filter::Filter;
 use tribune_types::mesh::ResolvedExport;
 
-/// The command.
+/// The `services exported-services` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["services", "exported-services"],
     "Lists exported services",
     "Usage: {program} services exported-services [options]
 
-  Lists the services that other clusters may use, and which ones.
+  Lists the services exported to peers, and their consumers.
 
       $ {program} services exported-services
 
-  Only those that a peer may use:
+  Only those exported to one peer:
 
       $ {program} services exported-services -filter='\"east\" in Consumers.Peers'",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Expression that a service must match.

@@ -1,4 +1,5 @@
-//! `services`: registration on the local agent, and services that other clusters may use (`spec/cli.md` 24).
+//! `services`: registers services with the local agent and exports them to peers (`spec/cli.md`
+//! 24).
 
 pub mod deregister;
 pub mod export;
@@ -9,32 +10,33 @@ use crate::{Command, Exit};
 use std::path::Path;
 use tribune_config::ServiceDefinition;
 
-/// The group.
+/// The `services` command group.
 pub static COMMAND: Command = Command::group(
     &["services"],
     "Interact with services",
     "Usage: {program} services <subcommand> [options] [args]
 
-  Registers services on an agent and removes them. Services of the agent's
-  configuration directory need none of this: the agent reads them itself.
+  Registers and deregisters services on an agent. This is not needed for
+  services defined in the agent's own configuration files.
 
       $ {program} services register web.hcl
       $ {program} services deregister -id=web
 
-  Lets other clusters use services, and lists those that they may:
+  Export a service to peers, and list the exported services:
 
       $ {program} services export -name=web -consumer-peers=east
       $ {program} services exported-services",
 );
 
-/// The services of files in agent configuration format. `flag` is for who has given a service instead.
+/// Loads service definitions from agent configuration files. `flag` is suggested if an argument is
+/// not a file.
 fn from_files(paths: &[String], flag: &str) -> Result<Vec<ServiceDefinition>, Exit> {
     let mut services = Vec::new();
     for path in paths {
         let found = tribune_config::service_file(Path::new(path));
         services.extend(found.map_err(|error| match Path::new(path).exists() {
             true => Exit::error(format!("Error: {error}")),
-            false => Exit::error(format!("Error: {error}\nArguments are files. For the service itself: {flag}={path}")),
+            false => Exit::error(format!("Error: {error}\nArguments must be files. To name a service directly, use {flag}={path}")),
         })?);
     }
     Ok(services)

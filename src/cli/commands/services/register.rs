@@ -13,33 +13,33 @@ use tribune_config::ServiceDefinition;
 use tribune_types::service::ServiceAddress;
 use tribune_types::{GoDuration, NodeService};
 
-/// The command.
+/// The `services register` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["services", "register"],
     "Register services with the local agent",
     "Usage: {program} services register [options] [FILE...]
 
-  Registers the services of files in the format of the agent's configuration,
-  or one service described by flags. The agent keeps them over restarts; the
-  file is not needed any more.
+  Registers the services defined in agent configuration files, or one service
+  described by flags. The agent persists the registrations across restarts, so
+  the files are not needed afterwards.
 
       $ {program} services register -name=web -port=8080
       $ {program} services register web.hcl db.json",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Address of the service, without port.
     #[arg(long)]
     address: String,
-    /// Id of the service; its name by default.
+    /// ID of the service; its name by default.
     #[arg(long)]
     id: String,
     /// Kind of the service.
     #[arg(long)]
     kind: String,
-    /// Metadata of the service, key=value. Can be given several times.
+    /// Metadata of the service, key=value. May be repeated.
     #[arg(long, value_parser = pair, value_name = "key=value")]
     meta: Vec<Pair>,
     /// Name of the service.
@@ -51,10 +51,10 @@ pub struct Flags {
     /// Path of the service's unix socket.
     #[arg(long)]
     socket: String,
-    /// Tag of the service. Can be given several times.
+    /// Tag of the service. May be repeated.
     #[arg(long)]
     tag: Vec<String>,
-    /// Address for a purpose, name=host:port. Can be given several times.
+    /// Tagged address, as name=host:port. May be repeated.
     #[arg(long, value_parser = pair, value_name = "name=host:port")]
     tagged_address: Vec<Pair>,
     #[arg(value_hint = ValueHint::AnyPath)]
@@ -113,7 +113,7 @@ fn from_flags(flags: &Flags) -> Result<ServiceDefinition, Exit> {
     Ok(ServiceDefinition { service, ..ServiceDefinition::default() })
 }
 
-/// Refuses `host:port` where only a host belongs.
+/// Rejects an address that includes a port.
 fn without_port(address: &str) -> Result<(), String> {
     if address.is_empty() || address.parse::<IpAddr>().is_ok() {
         return Ok(());
@@ -134,10 +134,10 @@ fn parse_target(text: &str) -> Result<ServiceAddress, String> {
     Ok(ServiceAddress { address: host.trim_matches(['[', ']']).to_string(), port })
 }
 
-/// Durations of a check, which travel as text.
+/// Check fields that are sent as duration strings.
 const DURATIONS: [&str; 4] = ["Interval", "Timeout", "TTL", "DeregisterCriticalServiceAfter"];
 
-/// The body of the registration: the definition without what is empty.
+/// Builds the registration request body, omitting empty fields.
 fn request(definition: &ServiceDefinition) -> Value {
     let mut service = object(json!(definition.service));
     if let Some(name) = service.shift_remove("Service") {
@@ -171,8 +171,9 @@ fn object(value: Value) -> Map<String, Value> {
     }
 }
 
-/// Removes what is null, empty, false or zero: the agent's defaults. Opaque proxy configuration and the pair of weights
-/// are left as they are, a zero means something there, and a sidecar is wanted by whoever says nothing about it.
+/// Removes null, empty, false and zero values, which are the agent's defaults. Opaque maps and
+/// weights are left intact because zero is significant there. An empty `SidecarService` is
+/// preserved because it requests a default sidecar.
 fn prune(value: &mut Value) {
     let Value::Object(map) = value else { return };
     map.retain(|name, value| {

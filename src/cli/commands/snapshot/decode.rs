@@ -13,10 +13,10 @@ use std::io::BufReader;
 use tribune_raft::archive::{Records, State, type_name};
 use tribune_types::msgpack;
 
-/// The command.
+/// The `snapshot decode` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "decode"],
-    "Decodes a Consul snapshot file as JSON",
+    "Decodes a snapshot file as JSON",
     "Usage: {program} snapshot decode [options] FILE
 
   Prints every record of a snapshot file as one line of JSON, with its type.
@@ -25,7 +25,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} snapshot decode backup.snap",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]

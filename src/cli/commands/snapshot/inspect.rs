@@ -1,4 +1,4 @@
-//! `snapshot inspect`: what is in an archive (`spec/cli.md` 25, `spec/snapshot.md` 6).
+//! `snapshot inspect`: summarizes a snapshot's contents (`spec/cli.md` 25, `spec/snapshot.md` 6).
 
 use super::{file_argument, open};
 use crate::names::{Known, one_of};
@@ -11,33 +11,33 @@ use std::ffi::OsString;
 use std::io::BufReader;
 use tribune_raft::archive::{self, Inspection, KvOptions, Meta, TypeStat};
 
-/// The command.
+/// The `snapshot inspect` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "inspect"],
-    "Displays information about a Consul snapshot file",
+    "Displays information about a snapshot file",
     "Usage: {program} snapshot inspect [options] FILE
 
-  Verifies a snapshot file and prints what it holds, by type of record. A
-  file named state.bin is read as the raw state that a server keeps in its
-  data directory, with meta.json beside it.
+  Verifies a snapshot file and summarizes its contents by record type. A file
+  named state.bin is read as raw state from a server's data directory, with
+  meta.json next to it.
 
       $ {program} snapshot inspect backup.snap
 
-  With the space that keys take, by the first two parts of their names:
+  Include KV space usage, grouped by the first two key segments:
 
       $ {program} snapshot inspect -kvdetails backup.snap",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Output format: {pretty|json}.
     #[arg(long, default_value = "pretty", add = one_of(&["json", "pretty"]))]
     format: String,
-    /// Parts of a key's name that make a group; with -kvdetails.
+    /// Number of key segments to group by; with -kvdetails.
     #[arg(long, default_value = "2")]
     kvdepth: i64,
-    /// Print the space that keys take as well.
+    /// Also print KV space usage.
     #[arg(long)]
     kvdetails: bool,
     /// Count only keys with this prefix; with -kvdetails.
@@ -110,7 +110,7 @@ fn stats(title: &str, stats: &[TypeStat], total: u64) -> String {
     wide_columns(&rows)
 }
 
-/// Bytes in units of 1024 with at most one decimal.
+/// Formats a size in powers of 1024, with at most one decimal.
 fn byte_size(bytes: u64) -> String {
     const UNITS: [(&str, u64); 5] = [("TB", 1 << 40), ("GB", 1 << 30), ("MB", 1 << 20), ("KB", 1 << 10), ("B", 1)];
     match UNITS.iter().find(|(_, size)| bytes >= *size) {

@@ -12,25 +12,25 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use tribune_client::os_text;
 
-/// The group.
+/// The `snapshot` command group.
 pub static COMMAND: Command = Command::group(
     &["snapshot"],
-    "Saves, restores and inspects snapshots of Consul server state",
+    "Saves, restores and inspects snapshots of server state",
     "Usage: {program} snapshot <subcommand> [options] [args]
 
-  Saves the state of the servers to a file, restores it, and shows what a
-  file holds. With ACLs on, a management token is needed.
+  Saves the server state to a file, restores it, and inspects snapshot files.
+  If ACLs are enabled, this requires a management token.
 
       $ {program} snapshot save backup.snap
       $ {program} snapshot inspect backup.snap
       $ {program} snapshot restore backup.snap
 
-  The file - is the standard output, or the standard input:
+  Use - as the file name for stdout or stdin:
 
       $ {program} snapshot save - | gpg -e -r backup >backup.snap.gpg",
 );
 
-/// The one FILE argument.
+/// Returns the FILE argument.
 fn file_argument(words: &[OsString]) -> Result<PathBuf, Exit> {
     words.first().map(PathBuf::from).ok_or_else(|| Exit::error("Missing FILE argument"))
 }

@@ -8,19 +8,19 @@ use clap::ValueHint;
 use std::ffi::OsString;
 use tribune_client::{Body, Params};
 
-/// The command.
+/// The `snapshot restore` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "restore"],
-    "Restores snapshot of Consul server state",
+    "Restores snapshot of server state",
     "Usage: {program} snapshot restore [options] FILE
 
-  Replaces the whole state of the servers by that of a file. The cluster's
-  own servers stay as they are. There is no way back but another snapshot.
+  Replaces the entire server state with a snapshot. The set of servers does not
+  change. This can be undone only by restoring another snapshot.
 
       $ {program} snapshot restore backup.snap",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]

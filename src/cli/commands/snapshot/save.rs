@@ -1,4 +1,4 @@
-//! `snapshot save`: fetch, verify, put in place (`spec/cli.md` 25).
+//! `snapshot save`: downloads a snapshot, verifies it and writes it atomically (`spec/cli.md` 25).
 
 use super::file_argument;
 use crate::connect::connect;
@@ -14,18 +14,18 @@ use std::path::{Path, PathBuf};
 use tribune_client::{Client, Error, Method, Params, os_text};
 use tribune_raft::archive;
 
-/// The command.
+/// The `snapshot save` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["snapshot", "save"],
-    "Saves snapshot of Consul server state",
+    "Saves snapshot of server state",
     "Usage: {program} snapshot save [options] FILE
 
-  Saves the state of the servers at one moment: keys, catalog, sessions, ACLs
-  and all else. The file appears under its name only after it was verified.
+  Saves a point-in-time snapshot of all server state, including KV entries, the
+  catalog, sessions and ACLs. The file is created only after verification.
 
       $ {program} snapshot save backup.snap
 
-  From any server, for times without a leader:
+  Read from any server, which also works without a leader:
 
       $ {program} snapshot save -stale backup.snap
 
@@ -34,10 +34,10 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} snapshot save - | ssh backup 'cat >consul.snap'",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// List of what to add to the file name, in front of its extension: version, dc.
+    /// Comma-separated details to insert before the file extension: version, dc.
     #[arg(long, value_name = "LIST")]
     append_filename: String,
     #[arg(num_args = 0..=1, value_hint = ValueHint::AnyPath)]
@@ -74,7 +74,7 @@ impl Run for Flags {
     }
 }
 
-/// Streams the archive into a file; returns the index of the answer.
+/// Streams the snapshot into a file and returns its Raft index.
 async fn fetch(client: &Client, params: Params, file: &mut File) -> Result<u64, Exit> {
     let saving = |error: Error| Exit::error(format!("Error saving snapshot: {error}"));
     let mut response = client.open(Method::GET, "/v1/snapshot", params, None).await.map_err(saving)?;
@@ -84,7 +84,7 @@ async fn fetch(client: &Client, params: Params, file: &mut File) -> Result<u64, 
         return Err(saving(Error::Status { code, body }));
     }
     let index = response.headers().get("x-consul-index").and_then(|value| value.to_str().ok()?.parse().ok());
-    let index = index.ok_or_else(|| saving(Error::Other("the answer names no index".into())))?;
+    let index = index.ok_or_else(|| saving(Error::Other("the response has no X-Consul-Index header".into())))?;
     let failure = "Error writing unverified snapshot file";
     loop {
         match response.chunk().await {
@@ -100,7 +100,8 @@ fn verify(file: &mut File) -> Result<(), String> {
     archive::verify(BufReader::new(file)).map(drop).map_err(|error| error.to_string())
 }
 
-/// Adds the leader's version and the datacenter to the name, as asked for.
+/// Adds the leader's version and the datacenter to the file name, as selected by
+/// `-append-filename`.
 fn with_details(cx: &Context, client: &Client, file: PathBuf, wanted: &str) -> Result<PathBuf, Exit> {
     let asks = |what: &str| wanted.split(',').any(|word| word.trim() == what);
     let mut suffix = String::new();

@@ -1,57 +1,58 @@
-//! `tls ca`: an authority (`spec/acl-and-tls.md` 15.1).
+//! `tls ca`: creates a certificate authority (`spec/acl-and-tls.md` 15.1).
 
 use super::{end, exists, save};
 use crate::{Command, Context, Exit, Run};
 use tribune_tls::x509::{Key, Request, Usage, pem_text};
 
-/// The group.
+/// The `tls ca` command group.
 pub static COMMAND: Command = Command::group(
     &["tls", "ca"],
     "Helpers for CAs",
     "Usage: {program} tls ca <subcommand> [options]
 
-  Makes the authority that signs the certificates of a cluster.",
+  Creates the CA that signs a cluster's certificates.",
 );
 
 /// `tls ca create`.
 pub static CREATE: Command = Command::new::<Flags>(
     &["tls", "ca", "create"],
-    "Create a new Consul CA",
+    "Create a new CA",
     "Usage: {program} tls ca create [options]
 
-  Makes a new authority in the working directory: its certificate, which every
-  agent needs, and its key, which signs certificates and must be kept safe.
+  Creates a CA in the working directory: a certificate, which every agent
+  needs, and a private key, which signs certificates and must be stored safely.
 
       $ {program} tls ca create
       ==> Saved consul-agent-ca.pem
       ==> Saved consul-agent-ca-key.pem",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Domain below which the authority may sign, beside localhost and -domain; with -name-constraint, may be repeated.
+    /// Additional domain that the CA may sign for, besides localhost and -domain. Used with
+    /// -name-constraint. May be repeated.
     #[arg(long)]
     additional_name_constraint: Vec<String>,
-    /// Id of the cluster; the certificate carries it as a SPIFFE id.
+    /// Cluster ID, included in the certificate as a SPIFFE ID.
     #[arg(long)]
     cluster_id: String,
-    /// Common name of the authority; Consul Agent CA and its number by default.
+    /// Common name of the CA. Defaults to "Consul Agent CA" and the serial number.
     #[arg(long, value_name = "Consul Agent CA")]
     common_name: String,
-    /// Days for which the authority is valid.
+    /// Number of days for which the CA is valid.
     #[arg(long, default_value = "1825")]
     days: i64,
     /// DNS domain of the cluster; file names begin with it.
     #[arg(long, default_value = "consul")]
     domain: String,
-    /// Let the authority sign only for -domain, localhost and what -additional-name-constraint names. This cannot be
-    /// changed later.
+    /// Add name constraints, so that the CA can sign only for -domain, localhost and
+    /// -additional-name-constraint. This cannot be changed later.
     #[arg(long)]
     name_constraint: bool,
 }
 
-/// The bytes of a serial number as a decimal number.
+/// Formats a big-endian serial number in decimal.
 fn decimal(bytes: &[u8]) -> String {
     let mut digits = vec![0u8];
     for byte in bytes {

@@ -9,16 +9,16 @@ use tribune_client::os_text;
 use tribune_tls::x509::{Issuer, Key, Request, Usage, pem_text};
 use tribune_tls::{Certificate, pem, verify};
 
-/// Numbers that file names get.
+/// Highest sequence number used in file names.
 const LAST_NUMBER: u32 = 10_000;
 
-/// The group.
+/// The `tls cert` command group.
 pub static COMMAND: Command = Command::group(
     &["tls", "cert"],
     "Helpers for certificates",
     "Usage: {program} tls cert <subcommand> [options]
 
-  Makes certificates that an authority of `tls ca create` signs.",
+  Creates certificates signed by a CA from `tls ca create`.",
 );
 
 /// `tls cert create`.
@@ -27,9 +27,9 @@ pub static CREATE: Command = Command::new::<Flags>(
     "Create a new certificate",
     "Usage: {program} tls cert create (-server | -client | -cli) [options]
 
-  Makes a certificate and its key in the working directory. A server's may act
-  as a server of its datacenter and belongs on servers only; a client agent's
-  may not; one for the command line authenticates a user.
+  Creates a certificate and key in the working directory. A server certificate
+  lets its holder act as a server of the datacenter and belongs on servers
+  only. A client certificate does not. A CLI certificate authenticates a user.
 
       $ {program} tls cert create -server
       ==> WARNING: Server Certificates grants authority to become a
@@ -41,22 +41,22 @@ pub static CREATE: Command = Command::new::<Flags>(
       ==> Saved dc1-server-consul-0-key.pem",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// DNS name that the certificate also carries; may be repeated.
+    /// Additional DNS name (SAN). May be repeated.
     #[arg(long)]
     additional_dnsname: Vec<String>,
-    /// Address that the certificate also carries; may be repeated.
+    /// Additional IP address (SAN). May be repeated.
     #[arg(long)]
     additional_ipaddress: Vec<String>,
-    /// Certificate of the authority.
+    /// Path of the CA certificate.
     #[arg(long, default_value = "#DOMAIN#-agent-ca.pem", value_hint = ValueHint::AnyPath)]
     ca: String,
-    /// A certificate for users of the command line.
+    /// Create a CLI certificate.
     #[arg(long)]
     cli: bool,
-    /// A certificate for a client agent.
+    /// Create a client agent certificate.
     #[arg(long)]
     client: bool,
     /// Days for which the certificate is valid.
@@ -68,13 +68,13 @@ pub struct Flags {
     /// DNS domain of the cluster.
     #[arg(long, default_value = "consul")]
     domain: String,
-    /// Key of the authority.
+    /// Path of the CA key.
     #[arg(long, default_value = "#DOMAIN#-agent-ca-key.pem", value_hint = ValueHint::AnyPath)]
     key: String,
-    /// Name of the server's node: the certificate also carries <node>.server.<dc>.<domain>.
+    /// Node name of the server. Adds the DNS name <node>.server.<dc>.<domain>.
     #[arg(long)]
     node: String,
-    /// A certificate for a server.
+    /// Create a server certificate.
     #[arg(long)]
     server: bool,
 }
@@ -84,7 +84,7 @@ const WARNING: &str = "==> WARNING: Server Certificates grants authority to beco
     and all ACL tokens. Do not distribute them to production hosts
     that are not server nodes. Store them as securely as CA keys.";
 
-/// What a certificate is for: the word in names and what it may be used for.
+/// Returns the certificate type as used in names, and its key usage.
 fn kind(flags: &Flags) -> Result<(&'static str, Usage), Exit> {
     match (flags.server, flags.client, flags.cli) {
         (true, false, false) => Ok(("server", Usage::Server)),
@@ -94,7 +94,7 @@ fn kind(flags: &Flags) -> Result<(&'static str, Usage), Exit> {
     }
 }
 
-/// The names that a certificate carries.
+/// Sets the certificate's common name and SANs.
 fn name(request: &mut Request, flags: &Flags, kind: &str) -> Result<(), Exit> {
     let (dc, domain) = (flags.dc.as_str(), flags.domain.as_str());
     request.common_name = format!("{kind}.{dc}.{domain}");
@@ -106,7 +106,7 @@ fn name(request: &mut Request, flags: &Flags, kind: &str) -> Result<(), Exit> {
     }
     request.dns.extend([request.common_name.clone(), "localhost".to_owned()]);
     for text in &flags.additional_ipaddress {
-        let ip = text.parse().map_err(|_| Exit::error(format!("-additional-ipaddress: {text:?} is no IP address")))?;
+        let ip = text.parse().map_err(|_| Exit::error(format!("-additional-ipaddress: {text:?} is not an IP address")))?;
         request.ips.push(ip);
     }
     if kind != "cli" {
@@ -115,7 +115,7 @@ fn name(request: &mut Request, flags: &Flags, kind: &str) -> Result<(), Exit> {
     Ok(())
 }
 
-/// The first certificate of a PEM text.
+/// Parses the first PEM block as a certificate.
 fn first_certificate(text: &[u8]) -> Result<Certificate, String> {
     match rustls::pki_types::pem::from_buf(&mut &text[..]) {
         Ok(Some((SectionKind::Certificate, der))) => Ok(der.into()),
@@ -128,7 +128,7 @@ fn read(path: &str) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("open {path}: {}", os_text(&error)))
 }
 
-/// File names of the first number that no file has.
+/// Returns the certificate and key file names with the first unused sequence number.
 fn free_names(prefix: &str) -> Result<(String, String), Exit> {
     (0..=LAST_NUMBER)
         .map(|number| (format!("{prefix}-{number}.pem"), format!("{prefix}-{number}-key.pem")))

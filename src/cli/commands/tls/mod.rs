@@ -1,4 +1,4 @@
-//! `tls`: certificates for a cluster of its own (`spec/cli.md` 26). Files go to the working directory.
+//! `tls`: creates a private CA and certificates in the working directory (`spec/cli.md` 26).
 
 pub mod ca;
 pub mod cert;
@@ -9,20 +9,19 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use tribune_client::os_text;
 
-/// Seconds of a day.
 const DAY: i64 = 86_400;
 
-/// No certificate lives longer: a hundred years.
+/// Maximum validity: 100 years.
 const DAYS_LIMIT: i64 = 36_525;
 
-/// The group.
+/// The `tls` command group.
 pub static COMMAND: Command = Command::group(
     &["tls"],
     "Builtin helpers for creating CAs and certificates",
     "Usage: {program} tls <subcommand> <subcommand> [options]
 
-  Makes what a cluster needs to speak TLS: an authority of its own, and the
-  certificates of servers, client agents and users.
+  Creates what a cluster needs for TLS: a private CA, and certificates for
+  servers, client agents and CLI users.
 
       $ {program} tls ca create
       $ {program} tls cert create -server
@@ -30,7 +29,7 @@ pub static COMMAND: Command = Command::group(
       $ {program} tls cert create -cli",
 );
 
-/// The moment at which a certificate ends that begins now.
+/// Returns the expiry time of a certificate that is valid for `days` from `from`.
 fn end(from: i64, days: i64) -> Result<i64, Exit> {
     if days > DAYS_LIMIT {
         return Err(Exit::error(format!("-days cannot be more than {DAYS_LIMIT}")));
@@ -38,7 +37,7 @@ fn end(from: i64, days: i64) -> Result<i64, Exit> {
     Ok(from + days * DAY)
 }
 
-/// Writes a new file and says so.
+/// Writes a new file and prints its name.
 fn save(cx: &Context, path: &str, text: &str, mode: u32) -> Result<(), Exit> {
     let write = || {
         let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;

@@ -1,40 +1,39 @@
-//! What an Envoy tells at its admin interface.
+//! Reads configuration and status from Envoy's admin API.
 
 use serde_json::Value;
 use std::net::IpAddr;
 use tribune_client::{Client, Params, Settings};
 
-/// Where it is asked, for commands.
+/// The flag that locates Envoy's admin API.
 #[derive(clap::Args)]
 pub struct Admin {
-    /// Admin interface of the Envoy, address:port.
+    /// Address of Envoy's admin API, as address:port.
     #[arg(long, env = "ENVOY_ADMIN_ENDPOINT", default_value = "localhost:19000")]
     envoy_admin_endpoint: String,
 }
 
-/// The configuration that it has, and how its clusters are.
+/// Envoy's config dump, cluster status, stats and certificates.
 pub struct Dump {
     configs: Vec<Value>,
     clusters: Vec<Value>,
-    /// Its counters.
     stats: Vec<Value>,
-    /// Its certificates.
+    /// The certificates listed by `/certs`.
     pub certificates: Vec<Value>,
 }
 
-/// A service that is reached by its addresses.
+/// A transparent proxy upstream, matched by destination IP.
 pub struct ByAddress {
-    /// The addresses.
+    /// The destination IPs that match.
     pub addresses: Vec<String>,
     /// The clusters to which connections go.
     pub clusters: Vec<String>,
 }
 
 impl Admin {
-    /// Asks for everything.
+    /// Fetches the config dump, clusters, stats and certificates.
     ///
     /// # Errors
-    /// Nobody answers, or not as an Envoy does.
+    /// Returns an error if the endpoint is unreachable or is not an Envoy admin API.
     pub async fn dump(&self) -> Result<Dump, String> {
         let place = &self.envoy_admin_endpoint;
         let failed = |error: &dyn std::fmt::Display| {
@@ -44,7 +43,7 @@ impl Admin {
             Settings::for_address(place).map_err(|error| format!("Invalid Envoy Admin endpoint: {error}"))?;
         let client = Client::new(settings).map_err(|error| failed(&error))?;
         let get = async |path: &'static str, list: &str| {
-            // the statistics of all clusters at once are long, but local
+            // Fetching all stats is a large response, but the connection is local.
             let params = if path == "/config_dump" || path == "/certs" {
                 Params::new()
             } else {
@@ -53,7 +52,7 @@ impl Admin {
             let mut found: Value = client.get(path, params).await.map_err(|error| failed(&error))?;
             match found[list].take() {
                 Value::Array(rows) => Ok(rows),
-                _ => Err(failed(&format!("{place} is no Envoy"))),
+                _ => Err(failed(&format!("{place} is not an Envoy admin API"))),
             }
         };
         Ok(Dump {
@@ -73,7 +72,7 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value[field].as_str().unwrap_or_default()
 }
 
-/// All clusters that something names.
+/// Collects all cluster names referenced in `value`.
 fn named_clusters(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
@@ -104,14 +103,14 @@ impl Dump {
         self.rows("ListenersConfigDump", "dynamic_listeners").map(|row| &row["active_state"]["listener"])
     }
 
-    /// Services that have a listener of their own, by the names that the registration gives them.
+    /// Returns the IDs of the explicit upstreams, which have their own listeners.
     pub fn explicit(&self) -> Vec<&str> {
         let names = self.listeners().filter(|listener| text(listener, "traffic_direction") == "OUTBOUND");
         let names = names.filter_map(|listener| text(listener, "name").split(':').next());
         names.filter(|name| !name.starts_with("exposed_path_") && *name != "outbound_listener").collect()
     }
 
-    /// Services that are reached by their addresses.
+    /// Returns the transparent proxy upstreams.
     pub fn by_address(&self) -> Vec<ByAddress> {
         let outbound = self.listeners().filter(|listener| text(listener, "name").starts_with("outbound_listener"));
         let chain = |chain: &Value| ByAddress {
@@ -123,7 +122,7 @@ impl Dump {
         outbound.flat_map(|listener| each(listener, "filter_chains")).map(chain).collect()
     }
 
-    /// The clusters to which a part of a listener leads, by its routes too.
+    /// Returns the clusters that a filter chain routes to, including through RDS.
     fn behind(&self, part: &Value) -> Vec<String> {
         let mut found = Vec::new();
         named_clusters(part, &mut found);
@@ -140,20 +139,20 @@ impl Dump {
         found
     }
 
-    /// The clusters of a service that has a listener; none when it has none.
+    /// Returns the clusters of an explicit upstream, or `None` if it has no listener.
     pub fn clusters_of(&self, upstream: &str) -> Option<Vec<String>> {
         let own = self.listeners().find(|listener| text(listener, "name").split(':').next() == Some(upstream))?;
         Some(each(own, "filter_chains").flat_map(|chain| self.behind(chain)).collect())
     }
 
-    /// The clusters to which connections to an address go.
+    /// Returns the clusters that connections to `address` are routed to.
     pub fn clusters_at(&self, address: IpAddr) -> Option<Vec<String>> {
         let address = address.to_string();
         self.by_address().into_iter().find(|found| found.addresses.contains(&address)).map(|found| found.clusters)
     }
 
-    /// How many instances a cluster has, and how many of them are healthy; none when there is no such cluster. Those of the clusters that
-    /// stand in for each other count together.
+    /// Returns a cluster's total and healthy endpoint counts, including its failover targets, or
+    /// `None` if the cluster does not exist.
     pub fn instances(&self, cluster: &str) -> Option<(usize, usize)> {
         let mut is_known = self
             .rows("ClustersConfigDump", "dynamic_active_clusters")
@@ -175,7 +174,7 @@ impl Dump {
         is_known.then_some((all, healthy))
     }
 
-    /// The sum of the counters whose names end so.
+    /// Sums the counters whose names end with `ending`.
     pub fn count(&self, ending: &str) -> u64 {
         let counters = self.stats.iter().filter(|row| text(row, "name").ends_with(ending));
         counters.filter_map(|row| row["value"].as_u64()).sum()

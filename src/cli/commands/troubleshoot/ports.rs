@@ -7,33 +7,34 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The command.
+/// The `troubleshoot ports` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["troubleshoot", "ports"],
-    "Prints open and closed ports on the Consul server",
+    "Prints open and closed ports on a host",
     "Usage: {program} troubleshoot ports [options]
 
-  Connects to the ports of an agent and tells which of them are open.
+  Connects to the ports of an agent and reports which of them are open.
 
       $ {program} troubleshoot ports -host 192.0.2.1 -ports 8500,8300",
 );
 
-/// Time for a connection.
+/// Time limit for each connection attempt.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// The host.
+    /// Host to check.
     #[arg(long, env = "CONSUL_HTTP_ADDR")]
     host: Option<String>,
-    /// The ports, separated by commas.
+    /// Comma-separated ports to check.
     #[arg(long, default_value = "8600,8500,8501,8502,8503,8301,8302,8300")]
     ports: String,
     words: Vec<String>,
 }
 
-/// The host of an address that may have a scheme and a port, as the variable has it.
+/// Extracts the host from an address such as `CONSUL_HTTP_ADDR`, which may have a scheme and a
+/// port.
 fn host(text: &str) -> &str {
     let text = text.split_once("://").map_or(text, |(_, rest)| rest);
     let text = text.split('/').next().unwrap_or(text);
@@ -55,7 +56,7 @@ impl Run for Flags {
         }
         let ports = self.ports.split(',').map(|port| port.trim().parse::<u16>().map_err(|_| port));
         let ports = ports.collect::<Result<Vec<_>, _>>();
-        let ports = ports.map_err(|port| Exit::error(format!("-ports: {port:?} is no port")))?;
+        let ports = ports.map_err(|port| Exit::error(format!("-ports: {port:?} is not a valid port")))?;
         cx.block_on(async {
             let tried = ports.into_iter().map(async |port| {
                 let is_open = matches!(timeout(PATIENCE, TcpStream::connect((host, port))).await, Ok(Ok(_)));

@@ -1,42 +1,41 @@
-//! `troubleshoot proxy`: what is wrong between an Envoy and a service that it uses.
+//! `troubleshoot proxy`: diagnoses the path from an Envoy to an upstream.
 
 use super::envoy::{Admin, Dump};
 use crate::output::harmless;
 use crate::{Command, Context, Exit, Run};
 use std::net::IpAddr;
 
-/// The command.
+/// The `troubleshoot proxy` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["troubleshoot", "proxy"],
     "Troubleshoots service mesh issues from the current Envoy instance",
     "Usage: {program} troubleshoot proxy [options]
 
-  Looks at the way from an Envoy to a service: its certificate, the
-  configuration that it took or refused, the listener, the cluster and its
-  instances.
+  Checks the path from an Envoy to an upstream: certificates, rejected
+  configuration, the listener, the cluster and its endpoints.
 
       $ {program} troubleshoot proxy -upstream-envoy-id db
       $ {program} troubleshoot proxy -upstream-ip 240.0.0.1",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     admin: Admin,
-    /// The service as 'troubleshoot upstreams' calls it.
+    /// Upstream ID, as listed by 'troubleshoot upstreams'.
     #[arg(long, env = "UPSTREAM_ENVOY_ID")]
     upstream_envoy_id: Option<String>,
-    /// An address of the service, for a transparent proxy.
+    /// IP address of a transparent proxy upstream.
     #[arg(long, env = "UPSTREAM_IP")]
     upstream_ip: Option<IpAddr>,
     words: Vec<String>,
 }
 
-/// Something that was looked at: whether it is well, what it is, and what to do.
+/// The result of one check: whether it passed, a description, and advice on failure.
 type Finding = (bool, String, &'static str);
 
-/// Looks at the way to the clusters of a service; none are known when it has no listener.
+/// Runs all checks for an upstream. `clusters` is `None` if the upstream has no listener.
 fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
     let good = |certificate: &serde_json::Value| {
         let chain = certificate["cert_chain"].as_array().into_iter().flatten();
@@ -50,18 +49,18 @@ fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
     let mut found = vec![
         (
             is_good,
-            if is_good { "Certificates are valid".into() } else { "Certificates are missing or end today".into() },
-            "Look at the log of the agent: it gives an Envoy its certificate when the token may write the service",
+            if is_good { "Certificates are valid".into() } else { "Certificates are missing or expire today".into() },
+            "Check the agent's log. Envoy gets a certificate only if its token has service:write on the service",
         ),
         (
             refused == 0,
             format!("Envoy has {refused} rejected configurations"),
-            "Look at the logs of Envoy and of the agent: one of them says what was wrong",
+            "Check the logs of Envoy and the agent for the reason",
         ),
         (
             failed == 0,
             format!("Envoy has detected {failed} connection failures"),
-            "Look whether the instances can be reached from here, and whether an intention is in the way: intention check -explain",
+            "Check that the instances are reachable from this host and that intentions allow the connection: intention check -explain",
         ),
     ];
     let Some(clusters) = clusters else {
@@ -76,13 +75,13 @@ fn look(dump: &Dump, clusters: Option<Vec<String>>) -> Vec<Finding> {
     if clusters.is_empty() {
         found.push((
             false,
-            "The listener leads to no cluster".into(),
-            "Look at the service-router and service-resolver of the upstream",
+            "The listener does not route to any cluster".into(),
+            "Check the service-router and service-resolver of the upstream",
         ));
     }
     for cluster in clusters {
         let (is_well, text) = match dump.instances(&cluster) {
-            None => (false, format!("Cluster {cluster} is not there")),
+            None => (false, format!("Cluster {cluster} was not found")),
             Some((all, healthy)) => {
                 (healthy > 0, format!("Cluster {cluster} has {healthy} healthy instances of {all}"))
             }

@@ -1,21 +1,21 @@
-//! `troubleshoot upstreams`: the services that an Envoy reaches.
+//! `troubleshoot upstreams`: lists an Envoy's upstreams.
 
 use super::envoy::Admin;
 use crate::{Command, Context, Exit, Run};
 
-/// The command.
+/// The `troubleshoot upstreams` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["troubleshoot", "upstreams"],
     "Get upstream Envoy identifiers and IPs configured for the proxy",
     "Usage: {program} troubleshoot upstreams [options]
 
-  Lists the services that an Envoy can reach: those that its registration
-  names, and those that it reaches by their virtual addresses.
+  Lists the upstreams of an Envoy: the explicit ones from its registration,
+  and those it reaches by virtual IP as a transparent proxy.
 
       $ {program} troubleshoot upstreams -envoy-admin-endpoint localhost:19000",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

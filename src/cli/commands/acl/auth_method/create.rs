@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use tribune_client::acl::AuthMethod;
 use tribune_types::GoDuration;
 
-/// The command.
+/// The `acl auth-method create` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "auth-method", "create"],
     "Create an ACL auth method",
@@ -26,26 +26,26 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl auth-method create -type \"jwt\" -name \"ci\" -config @ci.json",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
     config: Config,
-    /// Text that says what the auth method is for.
+    /// Description of the auth method.
     #[arg(long)]
     description: String,
-    /// Name for humans.
+    /// Human-readable name of the auth method.
     #[arg(long)]
     display_name: String,
-    /// Time after which a token of a login is no longer valid.
+    /// Lifetime of the tokens issued by this auth method.
     #[arg(long)]
     max_token_ttl: GoDuration,
     /// Name of the auth method. This flag is required.
     #[arg(long)]
     name: String,
-    /// Kind of the tokens of logins: 'local' to this datacenter, or 'global'. The default is local.
+    /// Locality of the issued tokens: 'local' to this datacenter, or 'global'. The default is local.
     #[arg(long)]
     token_locality: String,
     /// Type of the auth method: jwt, kubernetes or aws-iam. This flag is required.

@@ -5,18 +5,18 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl auth-method delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "auth-method", "delete"],
     "Delete an ACL auth method",
     "Usage: {program} acl auth-method delete -name NAME [options]
 
-  Deletes an auth method with its binding rules and all tokens of its logins.
+  Deletes an auth method with its binding rules and all tokens it issued.
 
       $ {program} acl auth-method delete -name my-method",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Name of the auth method. This flag is required.

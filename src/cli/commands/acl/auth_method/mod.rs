@@ -13,14 +13,14 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 
-/// The group.
+/// The `acl auth-method` command group.
 pub static COMMAND: Command = Command::group(
     &["acl", "auth-method"],
     "Manage ACL auth methods",
     "Usage: {program} acl auth-method <subcommand> [options] [args]
 
   Auth methods let programs exchange a credential of another system for a
-  token. Some examples:
+  token. Examples:
 
       $ {program} acl auth-method create -type jwt -name ci -config @ci.json
       $ {program} acl auth-method list
@@ -29,7 +29,7 @@ pub static COMMAND: Command = Command::group(
       $ {program} acl auth-method delete -name ci",
 );
 
-/// What the configuration is made of.
+/// Flags that make up an auth method's configuration.
 #[derive(clap::Args)]
 pub(crate) struct Config {
     /// Configuration in JSON. @file reads it from a file, - from stdin.
@@ -47,7 +47,7 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// The Kubernetes flags with their values and the keys of the configuration that they fill.
+    /// Returns each Kubernetes flag's name, value and configuration key.
     fn kubernetes(&self) -> [(&str, &str, &str); 3] {
         [
             ("kubernetes-host", &self.kubernetes_host, "Host"),
@@ -56,23 +56,23 @@ impl Config {
         ]
     }
 
-    /// `-config` stands next to a Kubernetes flag.
+    /// Returns whether `-config` is combined with a Kubernetes flag.
     fn is_double(&self) -> bool {
         !self.config.is_empty() && self.kubernetes().iter().any(|(_, value, _)| !value.is_empty())
     }
 
-    /// The configuration of `-config`.
+    /// Loads and parses the value of `-config`.
     fn read(&self, parsing: &str) -> Result<BTreeMap<String, Value>, Exit> {
         let text = data::load(OsStr::new(&self.config)).or_exit("Error loading configuration file")?;
         serde_json::from_slice(&text).or_exit(parsing)
     }
 
-    /// Refuses a method of Kubernetes without all of its flags.
+    /// Checks that all Kubernetes flags are set.
     fn require_kubernetes(&self) -> Result<(), Exit> {
         self.kubernetes().iter().try_for_each(|(flag, value, _)| required(value, flag).map(drop))
     }
 
-    /// Writes the Kubernetes flags that are given into a configuration.
+    /// Copies the Kubernetes flags that are set into `config`.
     fn set_kubernetes(&self, config: &mut BTreeMap<String, Value>) -> Result<(), Exit> {
         for (flag, value, key) in self.kubernetes() {
             let value = if flag == "kubernetes-ca-cert" { ca_cert(value)? } else { value.to_owned() };
@@ -84,7 +84,7 @@ impl Config {
     }
 }
 
-/// The certificate of `-kubernetes-ca-cert`, empty when it is not given.
+/// Loads the value of `-kubernetes-ca-cert`. Returns an empty string if the flag is unset.
 fn ca_cert(given: &str) -> Result<String, Exit> {
     let text = data::load(OsStr::new(given));
     let text = text.map_err(|error| Exit::error(format!("Invalid '-kubernetes-ca-cert' value: {error}")))?;

@@ -1,4 +1,4 @@
-//! Auth methods as text.
+//! Text output for auth methods.
 
 use super::super::pretty::Page;
 use crate::output::json;
@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use tribune_client::acl::{AuthMethod, AuthMethodEntry};
 
-/// One auth method.
+/// Formats an auth method.
 pub(super) fn method(method: &AuthMethod, meta: bool) -> String {
     let mut page = Page::new(0, 15);
     page.field("Name", &method.name);
@@ -29,7 +29,7 @@ pub(super) fn method(method: &AuthMethod, meta: bool) -> String {
     page.done()
 }
 
-/// Keys in order, at every depth, as Go prints maps.
+/// Sorts keys recursively, as Go does when it prints maps.
 fn sorted(config: &BTreeMap<String, Value>) -> Map<String, Value> {
     let value = |value: &Value| match value {
         Value::Object(map) => sorted(&map.clone().into_iter().collect()).into(),
@@ -38,7 +38,7 @@ fn sorted(config: &BTreeMap<String, Value>) -> Map<String, Value> {
     config.iter().map(|(key, inner)| (key.clone(), value(inner))).collect()
 }
 
-/// All auth methods under their names.
+/// Formats a list of auth methods.
 pub(super) fn methods(methods: &[AuthMethodEntry], meta: bool) -> String {
     let mut page = Page::new(3, 14);
     for method in methods {

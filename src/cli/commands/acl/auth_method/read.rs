@@ -7,7 +7,7 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl auth-method read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "auth-method", "read"],
     "Read an ACL auth method",
@@ -18,7 +18,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl auth-method read -name my-method",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

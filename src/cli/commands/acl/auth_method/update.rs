@@ -10,43 +10,43 @@ use std::collections::BTreeMap;
 use tribune_client::acl::AuthMethod;
 use tribune_types::GoDuration;
 
-/// The command.
+/// The `acl auth-method update` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "auth-method", "update"],
     "Update an ACL auth method",
     "Usage: {program} acl auth-method update -name NAME [options]
 
-  Changes an auth method. What is not given stays as it is, unless -no-merge
-  says otherwise.
+  Updates an auth method. Omitted fields keep their current values unless
+  -no-merge is set.
 
       $ {program} acl auth-method update -name \"my-k8s\" \\
                   -description \"new description\" \\
                   -kubernetes-host \"https://new-apiserver.example.com:8443\"",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
     config: Config,
-    /// Text that says what the auth method is for.
+    /// Description of the auth method.
     #[arg(long)]
     description: String,
-    /// Name for humans.
+    /// Human-readable name of the auth method.
     #[arg(long)]
     display_name: String,
-    /// Time after which a token of a login is no longer valid.
+    /// Lifetime of the tokens issued by this auth method.
     #[arg(long)]
     max_token_ttl: GoDuration,
     /// Name of the auth method. This flag is required.
     #[arg(long, add = Known::AuthMethods.completer())]
     name: String,
-    /// Replace all fields, also those that are not given.
+    /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]
     no_merge: bool,
-    /// Kind of the tokens of logins: 'local' to this datacenter, or 'global'. The default is local.
+    /// Locality of the issued tokens: 'local' to this datacenter, or 'global'. The default is local.
     #[arg(long)]
     token_locality: String,
     #[command(flatten)]
@@ -73,7 +73,7 @@ impl Run for Flags {
     }
 }
 
-/// What the flags say and nothing else; the type cannot change.
+/// Builds the auth method from the flags alone. The type cannot change.
 fn replaced(flags: &Flags, old: AuthMethod) -> Result<AuthMethod, Exit> {
     let mut config = BTreeMap::new();
     if !flags.config.config.is_empty() {
@@ -94,7 +94,7 @@ fn replaced(flags: &Flags, old: AuthMethod) -> Result<AuthMethod, Exit> {
     })
 }
 
-/// The old method with what the flags say.
+/// Merges the flags into the existing auth method.
 fn merged(flags: &Flags, mut method: AuthMethod) -> Result<AuthMethod, Exit> {
     for (given, field) in [
         (&flags.display_name, &mut method.display_name),

@@ -8,7 +8,7 @@ use crate::names::{Known, one_of};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::BindingRule;
 
-/// The command.
+/// The `acl binding-rule create` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "binding-rule", "create"],
     "Create an ACL binding rule",
@@ -21,27 +21,27 @@ pub static COMMAND: Command = Command::new::<Flags>(
                   -selector='serviceaccount.namespace==default and serviceaccount.name==web'",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Name to bind; ${...} stands for what is known of the caller. This flag is required.
+    /// Name to bind. May interpolate identity attributes with ${...}. This flag is required.
     #[arg(long)]
     bind_name: String,
-    /// What is bound: service, role, node, policy or templated-policy.
+    /// Type of binding: service, role, node, policy or templated-policy.
     #[arg(long, default_value = "service", add = one_of(&["node", "policy", "role", "service", "templated-policy"]))]
     bind_type: String,
-    /// Variable of the templated policy, as name=value; ${...} stands for what the auth method knows of the caller.
+    /// Variable of the templated policy, as name=value; ${...} interpolates identity attributes.
     #[arg(long, value_parser = pair)]
     bind_vars: Vec<Pair>,
-    /// Text that says what the binding rule is for.
+    /// Description of the binding rule.
     #[arg(long)]
     description: String,
-    /// Auth method whose logins the rule is for. This flag is required.
+    /// Auth method that the rule applies to. This flag is required.
     #[arg(long, add = Known::AuthMethods.completer())]
     method: String,
-    /// Filter over what the auth method knows of the caller.
+    /// Filter expression matched against the verified identity attributes.
     #[arg(long)]
     selector: String,
     #[command(flatten)]

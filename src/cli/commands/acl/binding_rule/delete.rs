@@ -6,21 +6,21 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl binding-rule delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "binding-rule", "delete"],
     "Delete an ACL binding rule",
     "Usage: {program} acl binding-rule delete -id ID [options]
 
-  Deletes a binding rule. Tokens of earlier logins stay.
+  Deletes a binding rule. Tokens that were already issued are not affected.
 
       $ {program} acl binding-rule delete -id b6b85",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Id of the binding rule. A prefix is enough when no other rule has it too.
+    /// ID of the binding rule. A unique prefix is sufficient.
     #[arg(long, add = Known::BindingRules.completer())]
     id: String,
     #[command(flatten)]

@@ -7,7 +7,7 @@ use crate::flags::{Api, chosen};
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl binding-rule list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "binding-rule", "list"],
     "List ACL binding rules",
@@ -19,12 +19,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl binding-rule list -method=\"my-method\"",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Only the rules of this auth method.
+    /// List only the rules of this auth method.
     #[arg(long, value_parser = chosen, add = Known::AuthMethods.completer())]
     method: Option<String>,
     #[command(flatten)]

@@ -12,13 +12,14 @@ use crate::flags::Pair;
 use crate::{Command, Exit};
 use tribune_client::acl::Variables;
 
-/// The group.
+/// The `acl binding-rule` command group.
 pub static COMMAND: Command = Command::group(
     &["acl", "binding-rule"],
     "Manage ACL binding rules",
     "Usage: {program} acl binding-rule <subcommand> [options] [args]
 
-  Binding rules say what a login through an auth method may do. Some examples:
+  Binding rules determine the privileges of tokens issued by an auth method.
+  Examples:
 
       $ {program} acl binding-rule create -method=minikube -bind-type=service \\
                   -bind-name='k8s-${serviceaccount.name}' \\
@@ -29,7 +30,7 @@ pub static COMMAND: Command = Command::group(
       $ {program} acl binding-rule delete -id abcd",
 );
 
-/// The variables of `-bind-vars`; only `name` exists, in any case.
+/// Parses `-bind-vars`. The only valid variable is `name` (case-insensitive).
 fn variables(given: &[Pair]) -> Result<Option<Variables>, Exit> {
     let mut found = None;
     for (key, value) in given {

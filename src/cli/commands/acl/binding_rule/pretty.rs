@@ -1,4 +1,4 @@
-//! Binding rules as text.
+//! Text output for binding rules.
 
 use super::super::pretty::Page;
 use tribune_client::acl::BindingRule;
@@ -18,7 +18,7 @@ fn rest(page: &mut Page, rule: &BindingRule, indent: &str, meta: bool) {
     }
 }
 
-/// One binding rule.
+/// Formats a binding rule.
 pub(super) fn rule(rule: &BindingRule, meta: bool) -> String {
     let mut page = Page::new(0, 14);
     page.field("ID", &rule.id);
@@ -26,7 +26,7 @@ pub(super) fn rule(rule: &BindingRule, meta: bool) -> String {
     page.done()
 }
 
-/// All binding rules under their ids.
+/// Formats a list of binding rules.
 pub(super) fn rules(rules: &[BindingRule], meta: bool) -> String {
     let mut page = Page::new(3, 14);
     for rule in rules {

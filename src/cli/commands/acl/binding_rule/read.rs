@@ -8,7 +8,7 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl binding-rule read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "binding-rule", "read"],
     "Read an ACL binding rule",
@@ -19,12 +19,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl binding-rule read -id fdabbcb5-9de5-4b1a-961f-77214ae88cba",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Id of the binding rule. A prefix is enough when no other rule has it too.
+    /// ID of the binding rule. A unique prefix is sufficient.
     #[arg(long, add = Known::BindingRules.completer())]
     id: String,
     #[command(flatten)]

@@ -9,15 +9,15 @@ use crate::names::{Known, one_of};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::BindingRule;
 
-/// The command.
+/// The `acl binding-rule update` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "binding-rule", "update"],
     "Update an ACL binding rule",
     "Usage: {program} acl binding-rule update -id ID [options]
 
-  Changes a binding rule. What is not given stays as it is, unless -no-merge
-  says otherwise; -bind-type is service when it is not given. An empty
-  -selector= matches every caller.
+  Updates a binding rule. Omitted fields keep their current values unless
+  -no-merge is set, except that -bind-type defaults to service. An empty
+  -selector= matches every identity.
 
       $ {program} acl binding-rule update -id=43cb72df-9c6f-4315-ac8a-01a9d98155ef \\
                   -description=\"new description\" -bind-type=role \\
@@ -25,30 +25,30 @@ pub static COMMAND: Command = Command::new::<Flags>(
                   -selector='serviceaccount.namespace==default'",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Name to bind; ${...} stands for what is known of the caller.
+    /// Name to bind. May interpolate identity attributes with ${...}.
     #[arg(long)]
     bind_name: String,
-    /// What is bound: service, role, node, policy or templated-policy.
+    /// Type of binding: service, role, node, policy or templated-policy.
     #[arg(long, default_value = "service", add = one_of(&["node", "policy", "role", "service", "templated-policy"]))]
     bind_type: String,
-    /// Variable of the templated policy, as name=value; ${...} stands for what the auth method knows of the caller.
+    /// Variable of the templated policy, as name=value; ${...} interpolates identity attributes.
     #[arg(long, value_parser = pair)]
     bind_vars: Vec<Pair>,
-    /// Text that says what the binding rule is for.
+    /// Description of the binding rule.
     #[arg(long)]
     description: String,
-    /// Id of the binding rule. A prefix is enough when no other rule has it too.
+    /// ID of the binding rule. A unique prefix is sufficient.
     #[arg(long, add = Known::BindingRules.completer())]
     id: String,
-    /// Replace all fields, also those that are not given.
+    /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]
     no_merge: bool,
-    /// Filter over what the auth method knows of the caller.
+    /// Filter expression matched against the verified identity attributes.
     #[arg(long)]
     selector: Option<String>,
     #[command(flatten)]
@@ -74,7 +74,7 @@ impl Run for Flags {
     }
 }
 
-/// What the flags say and nothing else; the auth method cannot change.
+/// Builds the rule from the flags alone. The auth method cannot change.
 fn replaced(flags: &Flags, old: BindingRule) -> Result<BindingRule, Exit> {
     let bind_type = required(&flags.bind_type, "bind-type")?;
     let bind_name = required(&flags.bind_name, "bind-name")?;
@@ -93,7 +93,7 @@ fn replaced(flags: &Flags, old: BindingRule) -> Result<BindingRule, Exit> {
     })
 }
 
-/// The old rule with what the flags say.
+/// Merges the flags into the existing rule.
 fn merged(flags: &Flags, mut rule: BindingRule) -> Result<BindingRule, Exit> {
     for (given, field) in [
         (&flags.description, &mut rule.description),

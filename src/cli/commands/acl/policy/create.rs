@@ -9,26 +9,26 @@ use crate::{Command, Context, Exit, OrExit, Run, data};
 use std::ffi::OsStr;
 use tribune_client::acl::Policy;
 
-/// The command.
+/// The `acl policy create` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "policy", "create"],
     "Create an ACL policy",
     "Usage: {program} acl policy create -name NAME [options]
 
   Creates a policy and prints it. The rules are read from a file with @, from
-  stdin with -, or are the text itself.
+  stdin with -, or given inline.
 
       $ {program} acl policy create -name \"new-policy\" \\
                   -description \"This is an example policy\" \\
                   -valid-datacenter \"dc1\" -rules @rules.hcl",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Text that says what the policy is for.
+    /// Description of the policy.
     #[arg(long)]
     description: String,
     /// Name of the new policy. This flag is required.
@@ -37,7 +37,7 @@ pub struct Flags {
     /// The rules, HCL or JSON. @file reads them from a file, - from stdin.
     #[arg(long)]
     rules: String,
-    /// Datacenter in which the policy is valid; all without it. May be given several times.
+    /// Datacenter in which the policy is valid. Defaults to all. May be repeated.
     #[arg(long, add = Known::Datacenters.completer())]
     valid_datacenter: Vec<String>,
     #[command(flatten)]

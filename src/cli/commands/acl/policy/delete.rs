@@ -6,22 +6,22 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl policy delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "policy", "delete"],
     "Delete an ACL policy",
     "Usage: {program} acl policy delete [options] -id POLICY
 
-  Deletes a policy. Tokens and roles that have it lose what it grants.
+  Deletes a policy. Linked tokens and roles lose its permissions.
 
       $ {program} acl policy delete -id b6b85
       $ {program} acl policy delete -name my-policy",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Id of the policy. A prefix is enough when no other policy has it too.
+    /// ID of the policy. A unique prefix is sufficient.
     #[arg(long, add = Known::PolicyIds.completer())]
     id: String,
     /// Name of the policy.

@@ -6,7 +6,7 @@ use crate::connect::connect;
 use crate::flags::Api;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl policy list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "policy", "list"],
     "List ACL policies",
@@ -17,7 +17,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl policy list",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

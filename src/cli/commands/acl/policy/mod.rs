@@ -11,13 +11,13 @@ pub(super) use pretty::policy as pretty_policy;
 
 use crate::Command;
 
-/// The group.
+/// The `acl policy` command group.
 pub static COMMAND: Command = Command::group(
     &["acl", "policy"],
     "Manage ACL policies",
     "Usage: {program} acl policy <subcommand> [options] [args]
 
-  Policies are named sets of rules. Some examples:
+  Policies are named sets of rules. Examples:
 
       $ {program} acl policy create -name web -rules @web.hcl
       $ {program} acl policy list

@@ -1,4 +1,4 @@
-//! Policies as text.
+//! Text output for policies.
 
 use super::super::pretty::Page;
 use tribune_client::acl::{Policy, PolicyEntry};
@@ -6,7 +6,7 @@ use tribune_client::acl::{Policy, PolicyEntry};
 /// Width of the labels.
 const WIDTH: usize = 14;
 
-/// One policy. The text ends as its rules do.
+/// Formats a policy. No newline is added after the rules.
 pub(in super::super) fn policy(policy: &Policy, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
     page.field("ID", &policy.id);
@@ -21,7 +21,7 @@ pub(in super::super) fn policy(policy: &Policy, meta: bool) -> String {
     page.done()
 }
 
-/// All policies under their names.
+/// Formats a list of policies.
 pub(super) fn policies(policies: &[PolicyEntry], meta: bool) -> String {
     let mut page = Page::new(3, WIDTH);
     for policy in policies {

@@ -9,7 +9,7 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::By;
 
-/// The command.
+/// The `acl policy read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "policy", "read"],
     "Read an ACL policy",
@@ -21,12 +21,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl policy read -name my-policy",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Id of the policy. A prefix is enough when no other policy has it too.
+    /// ID of the policy. A unique prefix is sufficient.
     #[arg(long, add = Known::PolicyIds.completer())]
     id: String,
     /// Name of the policy.

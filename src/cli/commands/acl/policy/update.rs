@@ -10,40 +10,40 @@ use crate::{Command, Context, Exit, OrExit, Run, data};
 use std::ffi::OsStr;
 use tribune_client::acl::{By, Policy};
 
-/// The command.
+/// The `acl policy update` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "policy", "update"],
     "Update an ACL policy",
     "Usage: {program} acl policy update [options]
 
-  Changes a policy. What is not given stays as it is, unless -no-merge says
-  otherwise. With -id the -name is a new name.
+  Updates a policy. Omitted fields keep their current values unless -no-merge
+  is set. With -id, -name renames the policy.
 
       $ {program} acl policy update -name my-policy -rules @rules.hcl
       $ {program} acl policy update -id abcd -name other-name",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Text that says what the policy is for.
+    /// Description of the policy.
     #[arg(long)]
     description: Option<String>,
-    /// Id of the policy. A prefix is enough when no other policy has it too.
+    /// ID of the policy. A unique prefix is sufficient.
     #[arg(long, add = Known::PolicyIds.completer())]
     id: String,
     /// Name of the policy.
     #[arg(long)]
     name: Option<String>,
-    /// Replace all fields, also those that are not given.
+    /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]
     no_merge: bool,
     /// The rules, HCL or JSON. @file reads them from a file, - from stdin.
     #[arg(long)]
     rules: Option<String>,
-    /// Datacenter in which the policy is valid; all without it. May be given several times.
+    /// Datacenter in which the policy is valid. Defaults to all. May be repeated.
     #[arg(long, add = Known::Datacenters.completer())]
     valid_datacenter: Vec<String>,
     #[command(flatten)]

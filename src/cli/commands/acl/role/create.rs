@@ -8,7 +8,7 @@ use crate::flags::Api;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::Role;
 
-/// The command.
+/// The `acl role create` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "role", "create"],
     "Create an ACL role",
@@ -22,12 +22,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
                   -service-identity \"db:east,west\"",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Text that says what the role is for.
+    /// Description of the role.
     #[arg(long)]
     description: String,
     /// Name of the new role. This flag is required.

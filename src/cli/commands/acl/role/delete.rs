@@ -6,22 +6,22 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl role delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "role", "delete"],
     "Delete an ACL role",
     "Usage: {program} acl role delete [options] -id ROLE
 
-  Deletes a role. Tokens that have it lose what it grants.
+  Deletes a role. Linked tokens lose its permissions.
 
       $ {program} acl role delete -id b6b85
       $ {program} acl role delete -name my-role",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Id of the role. A prefix is enough when no other role has it too.
+    /// ID of the role. A unique prefix is sufficient.
     #[arg(long, add = Known::RoleIds.completer())]
     id: String,
     /// Name of the role.

@@ -9,13 +9,13 @@ pub mod update;
 
 use crate::Command;
 
-/// The group.
+/// The `acl role` command group.
 pub static COMMAND: Command = Command::group(
     &["acl", "role"],
     "Manage ACL roles",
     "Usage: {program} acl role <subcommand> [options] [args]
 
-  Roles are named sets of policies and identities. Some examples:
+  Roles are named sets of policies and identities. Examples:
 
       $ {program} acl role create -name web -policy-name web
       $ {program} acl role list

@@ -1,4 +1,4 @@
-//! Roles as text.
+//! Text output for roles.
 
 use super::super::pretty::Page;
 use tribune_client::acl::Role;
@@ -15,7 +15,7 @@ fn rest(page: &mut Page, role: &Role, meta: bool) {
     page.identities(&role.service_identities, &role.node_identities, &role.templated_policies);
 }
 
-/// One role.
+/// Formats a role.
 pub(super) fn role(role: &Role, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
     page.field("ID", &role.id);
@@ -24,7 +24,7 @@ pub(super) fn role(role: &Role, meta: bool) -> String {
     page.done()
 }
 
-/// All roles under their names.
+/// Formats a list of roles.
 pub(super) fn roles(roles: &[Role], meta: bool) -> String {
     let mut page = Page::new(3, WIDTH);
     for role in roles {

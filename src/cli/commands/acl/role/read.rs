@@ -9,7 +9,7 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::By;
 
-/// The command.
+/// The `acl role read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "role", "read"],
     "Read an ACL role",
@@ -21,12 +21,12 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl role read -name my-role",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Id of the role. A prefix is enough when no other role has it too.
+    /// ID of the role. A unique prefix is sufficient.
     #[arg(long, add = Known::RoleIds.completer())]
     id: String,
     /// Name of the role.

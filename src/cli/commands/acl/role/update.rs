@@ -11,34 +11,34 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::acl::{By, Role};
 
-/// The command.
+/// The `acl role update` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "role", "update"],
     "Update an ACL role",
     "Usage: {program} acl role update [options]
 
-  Changes a role. Policies and identities are added to those that are there,
-  unless -no-merge says that they take their place.
+  Updates a role. Policies and identities are added to the existing ones, or
+  replace them if -no-merge is set.
 
       $ {program} acl role update -id abcd -name \"better-name\" \\
                   -policy-name \"token-replication\" -service-identity \"web\"",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Text that says what the role is for.
+    /// Description of the role.
     #[arg(long)]
     description: String,
-    /// Id of the role. A prefix is enough when no other role has it too.
+    /// ID of the role. A unique prefix is sufficient.
     #[arg(long, add = Known::RoleIds.completer())]
     id: String,
     /// Name of the role.
     #[arg(long)]
     name: String,
-    /// Replace all fields, also those that are not given.
+    /// Replace all fields instead of merging; omitted fields are cleared.
     #[arg(long)]
     no_merge: bool,
     #[command(flatten)]

@@ -8,7 +8,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use std::collections::BTreeMap;
 use tribune_client::acl::Template;
 
-/// The command.
+/// The `acl templated-policy list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "templated-policy", "list"],
     "List ACL templated policies",
@@ -19,7 +19,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
       $ {program} acl templated-policy list",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

@@ -9,19 +9,19 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use clap::ValueHint;
 
-/// The command.
+/// The `acl templated-policy preview` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "templated-policy", "preview"],
-    "Preview the policy of an ACL templated policy",
+    "Preview the policy rendered from an ACL templated policy",
     "Usage: {program} acl templated-policy preview [options]
 
-  Prints the policy that a templated policy stands for.
+  Prints the policy that a templated policy renders to.
 
       $ {program} acl templated-policy preview -name builtin/service -var name:api
       $ {program} acl templated-policy preview -file templated-policy.hcl",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct Flags {
     /// Name of the templated policy.
     #[arg(long, add = Known::Templates.completer())]
     name: String,
-    /// Variable of the templated policy, as VariableName:Value. May be given several times. Used with -templated-policy.
+    /// Variable of the templated policy, as VariableName:Value. May be repeated. Used with -templated-policy.
     #[arg(long)]
     var: Vec<String>,
     #[command(flatten)]

@@ -9,18 +9,18 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use std::fmt::Write;
 use tribune_client::acl::Template;
 
-/// The command.
+/// The `acl templated-policy read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "templated-policy", "read"],
     "Read an ACL templated policy",
     "Usage: {program} acl templated-policy read [options] -name NAME
 
-  Prints what a templated policy is for and which variables it takes.
+  Prints a templated policy's description and variables.
 
       $ {program} acl templated-policy read -name builtin/service",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
@@ -47,7 +47,7 @@ impl Run for Flags {
     }
 }
 
-/// Templates with a variable: what the name is, and an example of one.
+/// Templates that take a variable: template name, variable description and example value.
 const NAMES: [(&str, &str, &str); 3] = [
     ("builtin/service", "The name of the service.", "api"),
     ("builtin/node", "The node name", "node-1"),
@@ -57,7 +57,7 @@ const NAMES: [(&str, &str, &str); 3] = [
 fn pretty(template: &Template, meta: bool) -> String {
     let name = &template.template_name;
     let mut text = format!("Name:            {name}\nDescription:     {}\n", template.description);
-    let mut line = |line: String| writeln!(text, "{line}").expect("a String takes all");
+    let mut line = |line: String| writeln!(text, "{line}").expect("writing to a String cannot fail");
     let known = NAMES.iter().find(|(template, ..)| template == name);
     match known {
         Some((_, meaning, _)) => {

@@ -8,26 +8,26 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl token clone` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "token", "clone"],
     "Clone an ACL token",
     "Usage: {program} acl token clone [options]
 
-  Makes a new token with the policies, roles and identities of another one.
+  Creates a new token with the policies, roles and identities of another one.
 
       $ {program} acl token clone -accessor-id abcd -description \"replication\"",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Accessor ID of the token. A prefix is enough when no other token has it too.
+    /// Accessor ID of the token. A unique prefix is sufficient.
     #[arg(long, add = Known::Tokens.completer())]
     accessor_id: String,
-    /// Description of the new token; that of the old one without it.
+    /// Description of the new token. Defaults to that of the original.
     #[arg(long)]
     description: String,
     /// Accessor ID of the token.

@@ -6,21 +6,21 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl token delete` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "token", "delete"],
     "Delete an ACL token",
     "Usage: {program} acl token delete [options] -accessor-id TOKEN
 
-  Deletes a token. The beginning of its Accessor ID is enough.
+  Deletes a token. A unique prefix of its accessor ID is sufficient.
 
       $ {program} acl token delete -accessor-id b6b85",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Accessor ID of the token. A prefix is enough when no other token has it too.
+    /// Accessor ID of the token. A unique prefix is sufficient.
     #[arg(long, add = Known::Tokens.completer())]
     accessor_id: String,
     /// Accessor ID of the token.

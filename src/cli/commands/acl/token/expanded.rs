@@ -1,11 +1,11 @@
-//! A token with everything that it leads to, as text (`spec/cli.md` 9.3, `read -expanded`).
+//! Text output for `acl token read -expanded` (`spec/cli.md` 9.3).
 
 use super::super::pretty::{Page, datacenters, node, service};
 use super::pretty::{WIDTH, head};
 use std::fmt::Write;
 use tribune_client::acl::{ExpandedToken, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy};
 
-/// The whole page.
+/// Formats a token with the rules of all its policies, roles and identities.
 pub(super) fn token(expanded: &ExpandedToken, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
     let token = &expanded.token;
@@ -36,7 +36,7 @@ pub(super) fn token(expanded: &ExpandedToken, meta: bool) -> String {
     page.done()
 }
 
-/// Lines indented with tabs, and the policies that they are about.
+/// Tab-indented output, and the expanded policies that links refer to.
 struct Lines<'a> {
     text: String,
     policies: &'a [Policy],
@@ -44,10 +44,10 @@ struct Lines<'a> {
 
 impl Lines<'_> {
     fn line(&mut self, indent: &str, text: &str) {
-        writeln!(self.text, "{indent}{text}").expect("a String takes all");
+        writeln!(self.text, "{indent}{text}").expect("writing to a String cannot fail");
     }
 
-    /// A heading and its entries, one level deeper; nothing without entries.
+    /// Writes a heading and its indented entries, or nothing if there are no entries.
     fn section<T>(&mut self, indent: &str, heading: &str, entries: &[T], entry: fn(&mut Self, &str, &T)) {
         if !entries.is_empty() {
             self.line(indent, &format!("{heading}:"));
@@ -66,8 +66,8 @@ impl Lines<'_> {
         self.line(indent, &format!("\t\t{rules}\n"));
     }
 
-    /// What an identity or a templated policy stands for. Its policy has the name of its template in the description and
-    /// the name of what it is about in the rules.
+    /// Writes the synthetic policy of an identity or templated policy. The policy is found by the
+    /// template name in its description and the subject's name in its rules.
     fn synthetic(&mut self, indent: &str, template: &str, name: &str) {
         let description = format!("synthetic policy generated from templated policy: {template}");
         let quoted = format!("\"{name}\"");

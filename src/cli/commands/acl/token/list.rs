@@ -6,19 +6,19 @@ use crate::connect::connect;
 use crate::flags::Api;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl token list` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "token", "list"],
     "List ACL tokens",
     "Usage: {program} acl token list [options]
 
-  Prints all tokens that the caller may see. Secrets are shown to those who
-  may write tokens.
+  Prints all tokens visible to the caller. Secret IDs are shown only with
+  acl:write permission.
 
       $ {program} acl token list",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

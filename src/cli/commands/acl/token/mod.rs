@@ -13,13 +13,13 @@ use super::lookup::token_id;
 use crate::{Command, Context, Exit, OrExit};
 use tribune_client::Client;
 
-/// The group.
+/// The `acl token` command group.
 pub static COMMAND: Command = Command::group(
     &["acl", "token"],
     "Manage ACL tokens",
     "Usage: {program} acl token <subcommand> [options] [args]
 
-  Tokens are what requests show. Some examples:
+  Tokens authenticate API requests. Examples:
 
       $ {program} acl token create -description \"web servers\" -policy-name web
       $ {program} acl token list
@@ -27,10 +27,10 @@ pub static COMMAND: Command = Command::group(
       $ {program} acl token delete -accessor-id 986193",
 );
 
-/// What is said to those who use `-id`.
+/// Deprecation notice for `-id`.
 const USE_ACCESSOR_ID: &str = "Use the -accessor-id parameter to specify token by Accessor ID";
 
-/// The accessor as it was typed; `-id` counts too, with a word on stderr.
+/// Returns `-accessor-id`, falling back to the deprecated `-id` with a notice on stderr.
 fn typed<'a>(cx: &Context, accessor: &'a str, id: &'a str, advice: &str) -> &'a str {
     if accessor.is_empty() && !id.is_empty() {
         cx.error(advice);
@@ -39,7 +39,7 @@ fn typed<'a>(cx: &Context, accessor: &'a str, id: &'a str, advice: &str) -> &'a 
     accessor
 }
 
-/// The whole accessor of a typed one.
+/// Resolves a prefix to a full accessor ID.
 fn whole(cx: &Context, client: &Client, typed: &str) -> Result<String, Exit> {
     token_id(cx, client, typed).or_exit("Error determining token ID")
 }

@@ -1,10 +1,10 @@
-//! Tokens as text.
+//! Text output for tokens.
 
 use super::super::pretty::Page;
 use crate::output::time;
 use tribune_client::acl::Token;
 
-/// Label, value: what stands above the lists.
+/// Writes the token's scalar fields, which precede its lists.
 pub(super) fn head(page: &mut Page, token: &Token, meta: bool) {
     page.field("AccessorID", &token.accessor_id);
     page.field("SecretID", &token.secret_id);
@@ -25,7 +25,7 @@ pub(super) fn head(page: &mut Page, token: &Token, meta: bool) {
 /// Width of the labels of a token.
 pub(super) const WIDTH: usize = 18;
 
-/// One token.
+/// Formats a token.
 pub(crate) fn token(token: &Token, meta: bool) -> String {
     let mut page = Page::new(0, WIDTH);
     head(&mut page, token, meta);
@@ -35,7 +35,7 @@ pub(crate) fn token(token: &Token, meta: bool) -> String {
     page.done()
 }
 
-/// Tokens with a blank line between them.
+/// Formats tokens, separated by empty lines.
 pub(super) fn tokens(tokens: &[Token], meta: bool) -> String {
     tokens.iter().map(|one| token(one, meta)).collect::<Vec<_>>().join("\n")
 }

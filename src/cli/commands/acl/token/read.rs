@@ -7,31 +7,31 @@ use crate::flags::Api;
 use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 
-/// The command.
+/// The `acl token read` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "token", "read"],
     "Read an ACL token",
     "Usage: {program} acl token read [options] -accessor-id TOKENID
 
-  Prints a token. The beginning of its Accessor ID is enough.
+  Prints a token. A unique prefix of its accessor ID is sufficient.
 
       $ {program} acl token read -accessor-id 4be56c77-8244-4c7d-b08c-667b8c71baed
 
-  The token that the command itself uses:
+  Read the token that the command itself uses:
 
       $ {program} acl token read -self
 
-  The token with the rules of all policies and roles that it leads to:
+  Include the rules of all linked policies and roles:
 
       $ {program} acl token read -expanded -accessor-id 4be56c77",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Accessor ID of the token. A prefix is enough when no other token has it too.
+    /// Accessor ID of the token. A unique prefix is sufficient.
     #[arg(long, add = Known::Tokens.completer())]
     accessor_id: String,
     /// Show the rules of all policies, roles and identities.

@@ -12,47 +12,47 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::Client;
 use tribune_client::acl::{Link, Token};
 
-/// The command.
+/// The `acl token update` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["acl", "token", "update"],
     "Update an ACL token",
     "Usage: {program} acl token update [options]
 
-  Changes a token. Policies and roles that are given take the place of the old
-  ones; those of the -append flags are added to them. Service and node
-  identities that are not given are removed unless something is appended.
+  Updates a token. The given policies and roles replace the existing ones; the
+  -append flags add to them instead. Service and node identities that are not
+  given are removed, unless an identity of that kind is appended.
 
       $ {program} acl token update -accessor-id abcd -description \"replication\" \\
                   -append-policy-name \"token-replication\"",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
     output: Output,
-    /// Accessor ID of the token. A prefix is enough when no other token has it too.
+    /// Accessor ID of the token. A unique prefix is sufficient.
     #[arg(long, add = Known::Tokens.completer())]
     accessor_id: String,
-    /// A node identity, as NODE:DATACENTER. May be given several times.
+    /// A node identity, as NODE:DATACENTER. May be repeated.
     #[arg(long)]
     append_node_identity: Vec<String>,
-    /// Policy to add, by the beginning of its id. May be given several times.
+    /// ID or unique ID prefix of a policy to add. May be repeated.
     #[arg(long, add = Known::PolicyIds.completer())]
     append_policy_id: Vec<String>,
-    /// Policy to add, by name. May be given several times.
+    /// Policy to add, by name. May be repeated.
     #[arg(long, add = Known::PolicyNames.completer())]
     append_policy_name: Vec<String>,
-    /// Role to add, by the beginning of its id. May be given several times.
+    /// ID or unique ID prefix of a role to add. May be repeated.
     #[arg(long, add = Known::RoleIds.completer())]
     append_role_id: Vec<String>,
-    /// Role to add, by name. May be given several times.
+    /// Role to add, by name. May be repeated.
     #[arg(long, add = Known::RoleNames.completer())]
     append_role_name: Vec<String>,
-    /// A service identity, as NAME or NAME:DATACENTER1,DATACENTER2. May be given several times.
+    /// A service identity, as NAME or NAME:DATACENTER1,DATACENTER2. May be repeated.
     #[arg(long, add = Known::Services.completer())]
     append_service_identity: Vec<String>,
-    /// Text that says what the token is for.
+    /// Description of the token.
     #[arg(long)]
     description: String,
     /// Accessor ID of the token.
@@ -70,10 +70,10 @@ pub struct Flags {
     /// Add the service identities to the old ones.
     #[arg(long, hide = true)]
     merge_service_identities: bool,
-    /// Role, by the beginning of its id. May be given several times.
+    /// ID or unique ID prefix of a role. May be repeated.
     #[arg(long, add = Known::RoleIds.completer())]
     role_id: Vec<String>,
-    /// Role, by name. May be given several times.
+    /// Name of a role. May be repeated.
     #[arg(long, add = Known::RoleNames.completer())]
     role_name: Vec<String>,
     #[command(flatten)]
@@ -104,7 +104,7 @@ impl Run for Flags {
     }
 }
 
-/// Replaces or adds; both at once is an error, neither changes nothing.
+/// Replaces or appends links. Doing both is an error; doing neither leaves them unchanged.
 fn combine(known: &mut Vec<Link>, given: Vec<Link>, appended: Vec<Link>, merge: bool, what: &str) -> Result<(), Exit> {
     if !given.is_empty() && !appended.is_empty() {
         let plural = if what == "policy" { "policies" } else { "roles" };
@@ -146,7 +146,7 @@ fn set_links(cx: &Context, client: &Client, flags: &Flags, token: &mut Token) ->
     combine(&mut token.roles, given, appended, flags.merge_roles, "role")
 }
 
-/// Both kinds of one identity at once.
+/// Rejects combining the replace and append flags of one identity kind.
 fn refuse_both(given: &[String], appended: &[String], what: &str) -> Result<(), Exit> {
     if given.is_empty() || appended.is_empty() {
         return Ok(());

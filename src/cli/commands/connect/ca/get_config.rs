@@ -7,7 +7,7 @@ use crate::output::json;
 use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::Value;
 
-/// The command.
+/// The `connect ca get-config` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "ca", "get-config"],
     "Display the current Connect Certificate Authority (CA) configuration",
@@ -16,7 +16,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   Prints the configuration of the certificate authority.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

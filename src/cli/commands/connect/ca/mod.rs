@@ -7,17 +7,17 @@ pub mod set_config;
 
 use crate::Command;
 
-/// Path of the configuration.
+/// API path of the CA configuration.
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 
-/// The group.
+/// The `connect ca` command group.
 pub static COMMAND: Command = Command::group(
     &["connect", "ca"],
-    "Interact with the Consul Connect Certificate Authority (CA)",
+    "Interact with the service mesh certificate authority (CA)",
     "Usage: {program} connect ca <subcommand> [options]
 
-  Shows and changes the certificate authority. With ACLs on, a token with
-  operator permissions is needed.
+  Inspects and configures the CA. If ACLs are enabled, this requires a token
+  with operator permissions.
 
       $ {program} connect ca roots
       $ {program} connect ca rotate

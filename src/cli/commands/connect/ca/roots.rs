@@ -1,4 +1,4 @@
-//! `connect ca roots`: the certificates of the authority and how long they are good.
+//! `connect ca roots`: lists the CA certificates and their expiry.
 
 use crate::connect::connect_saying;
 use crate::flags::{Api, Format, Server};
@@ -10,17 +10,17 @@ use tribune_tls::x509::Parsed;
 use tribune_types::Timestamp;
 use tribune_types::ca::{CaRoot, IndexedCaRoots};
 
-/// The command.
+/// The `connect ca roots` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "ca", "roots"],
-    "Show the certificates of the authority and when they end",
+    "Show the CA certificates and when they expire",
     "Usage: {program} connect ca roots [options]
 
-  Prints the root certificates that are trusted, those with which they vouch
-  for others, and how long each is good. One root is active: it signs.",
+  Prints the trusted root certificates, their intermediate and cross-signed
+  certificates, and when each expires. Only the active root signs.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
@@ -44,7 +44,7 @@ impl Run for Flags {
     }
 }
 
-/// The certificates as rows of a table, its header first.
+/// Returns the table rows, starting with the header.
 fn table(roots: &[&CaRoot], now: Timestamp) -> Vec<Vec<String>> {
     let days = |end: Timestamp| ((end.unix() - now.unix()) / 86_400).to_string();
     let mut rows = vec![row!["Certificate", "Active", "Valid Until", "Days Left", "ID"]];
@@ -57,7 +57,7 @@ fn table(roots: &[&CaRoot], now: Timestamp) -> Vec<Vec<String>> {
             let own = pem::certificates(root.root_cert.as_bytes()).unwrap_or_default();
             let crossed =
                 own.first().and_then(|own| Parsed::of(own).ok()).is_some_and(|own| own.public == parsed.public);
-            let what = if crossed { "root, signed by the last" } else { "intermediate" };
+            let what = if crossed { "cross-signed root" } else { "intermediate" };
             rows.push(row![what, root.active, end, days(end), tribune_tls::x509::sha1_id(&der)]);
         }
     }
@@ -89,7 +89,7 @@ mod tests {
         let shown: Vec<[&str; 3]> = rows.iter().skip(1).map(|row| [&*row[0], &*row[1], &*row[3]]).collect();
         assert_eq!(
             shown,
-            [["root", "true", "9"], ["root, signed by the last", "true", "6"], ["intermediate", "true", "2"]]
+            [["root", "true", "9"], ["cross-signed root", "true", "6"], ["intermediate", "true", "2"]]
         );
         assert_eq!(rows[1][2], "1970-01-11T00:00:00Z");
     }

@@ -1,4 +1,4 @@
-//! `connect ca rotate`: another root, without bringing a key.
+//! `connect ca rotate`: rotates the root with a newly generated key.
 
 use super::CONFIGURATION;
 use crate::connect::connect_saying;
@@ -8,19 +8,19 @@ use serde_json::{Map, Value};
 use tribune_client::{Body, Params};
 use tribune_tls::x509::Key;
 
-/// The command.
+/// The `connect ca rotate` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "ca", "rotate"],
-    "Replace the root certificate of the authority",
+    "Rotate the CA root certificate",
     "Usage: {program} connect ca rotate [options]
 
-  Makes a new key and with it a new root certificate, for which the old one
-  vouches: connections go on. Services and agents get new certificates within
-  a minute or so, and the old root stays trusted until the last certificate
-  that it has signed is over.",
+  Generates a new key and root certificate. The old root cross-signs the new
+  one, so connections keep working. Services and agents get new certificates
+  within about a minute. The old root stays trusted until the last certificate
+  that it signed expires.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
@@ -33,7 +33,7 @@ impl Run for Flags {
         let mut config: Map<String, Value> = cx
             .block_on(client.get(CONFIGURATION, self.api.server.params()))
             .or_exit("Error querying CA configuration")?;
-        let (_, key) = Key::generate().or_exit("Error making a key")?;
+        let (_, key) = Key::generate().or_exit("Error generating a key")?;
         let settings = config.entry("Config").or_insert(Value::Null);
         if !settings.is_object() {
             *settings = Value::Object(Map::new());

@@ -7,24 +7,25 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde_json::{Map, Value};
 use tribune_client::{Body, Params, os_text};
 
-/// The command.
+/// The `connect ca set-config` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "ca", "set-config"],
     "Modify the current Connect CA configuration",
     "Usage: {program} connect ca set-config [options]
 
-  Changes the configuration of the certificate authority to that of a file in
-  JSON, as get-config prints it. With another key or root, certificates are
-  signed by the new root from then on; the old one stays trusted for a while.",
+  Sets the CA configuration from a JSON file in the format of get-config. A new
+  key or root triggers a rotation: the new root signs from then on, and the old
+  one stays trusted for a while.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Path of the file.
+    /// Path of the JSON configuration file.
     #[arg(long)]
     config_file: String,
-    /// Replace the root even if the old one cannot vouch for the new one. Connections may fail until everybody knows it.
+    /// Rotate even if the old root cannot cross-sign the new one. Connections may fail until all
+    /// proxies trust the new root.
     #[arg(long)]
     force_without_cross_signing: bool,
     #[command(flatten)]

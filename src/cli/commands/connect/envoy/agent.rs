@@ -1,20 +1,20 @@
-//! What the agent knows of the proxy, and of its port for Envoy.
+//! Queries the agent for the proxy's registration and the xDS port.
 
 use serde_json::{Map, Value};
 use tribune_client::{Client, Params, Path};
 use tribune_types::service::CONNECT_PROXY;
 
-/// The proxy whose Envoy this becomes.
+/// The proxy registration that Envoy is started for.
 pub struct Proxy {
-    /// Id of its registration.
+    /// Service ID of the proxy.
     pub id: String,
-    /// The service that it stands for; a gateway stands for itself.
+    /// The destination service, or the gateway's own name.
     pub service: String,
-    /// Its datacenter.
+    /// The proxy's datacenter.
     pub datacenter: String,
-    /// The node, when it is not the agent's own.
+    /// The proxy's node, if it is not the agent's.
     pub node: Option<String>,
-    /// Free settings, of all proxies and its own.
+    /// Opaque proxy config: `proxy-defaults` merged with the registration's.
     pub config: Map<String, Value>,
 }
 
@@ -22,7 +22,7 @@ impl Proxy {
     /// Looks a proxy up at the agent, or in the catalog when it is on another node.
     ///
     /// # Errors
-    /// It is not registered, or is no proxy.
+    /// Returns an error if the service is not registered or is not a proxy or gateway.
     pub async fn find(client: &Client, id: &str, node: Option<&str>, with_defaults: bool) -> Result<Proxy, String> {
         let failed = |error: &dyn std::fmt::Display| format!("failed fetch proxy config from local agent: {error}");
         let row: Value = match node {
@@ -44,7 +44,7 @@ impl Proxy {
         }
         let mut config = Map::new();
         if with_defaults {
-            // who may not read them has those of the registration
+            // Without permission to read proxy-defaults, only the registration's config is used.
             let defaults: Value =
                 client.get("/v1/config/proxy-defaults/global", Params::new()).await.unwrap_or_default();
             config.extend(defaults["Config"].as_object().cloned().unwrap_or_default());
@@ -61,21 +61,21 @@ impl Proxy {
     }
 }
 
-/// What the agent tells of its port for Envoy. Who may not read that is told nothing.
+/// The agent's xDS settings. All fields are empty if the token cannot read the agent.
 pub struct Port {
-    /// The port, as `[https://]:port`.
+    /// The preferred address, as `[https://]:port`.
     pub place: Option<String>,
-    /// The one that speaks TLS, as `:port`.
+    /// The TLS port, as `:port`.
     pub tls: Option<String>,
-    /// Who comes by TLS has to show a certificate.
+    /// Whether the TLS port requires a client certificate (mTLS).
     pub wants_certificate: bool,
-    /// Versions that it supports.
+    /// Supported Envoy versions.
     pub versions: Vec<String>,
-    /// Access control is on.
+    /// Whether ACLs are enabled.
     pub needs_token: bool,
 }
 
-/// Asks the agent for its port.
+/// Reads the xDS settings from `/v1/agent/self`.
 pub async fn port(client: &Client) -> Port {
     let own: Value = client.get("/v1/agent/self", Params::new()).await.unwrap_or_default();
     let port = |name: &str| own["xDS"]["Ports"][name].as_i64().filter(|port| *port > 0);

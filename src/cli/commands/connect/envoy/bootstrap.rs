@@ -1,4 +1,4 @@
-//! What an Envoy has to know before it can ask (`spec/mesh.md` 12).
+//! Generates Envoy's bootstrap configuration (`spec/mesh.md` 12).
 
 use super::agent::Proxy;
 use super::{Flags, tags};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 
-/// Keys of a proxy's settings that are pieces of JSON, and where each goes.
+/// Escape-hatch proxy config keys that hold raw JSON, and their paths in the bootstrap.
 const PIECES: [(&str, &[&str]); 5] = [
     ("envoy_extra_static_clusters_json", &["static_resources", "clusters"]),
     ("envoy_extra_static_listeners_json", &["static_resources", "listeners"]),
@@ -15,26 +15,26 @@ const PIECES: [(&str, &[&str]); 5] = [
     ("envoy_tracing_json", &["tracing"]),
 ];
 
-/// The cluster of the agent.
+/// Name of the cluster that points at the local agent.
 const AGENT: &str = "local_agent";
 
-/// All that decides about the configuration.
+/// Inputs of the bootstrap configuration.
 pub struct Bootstrap<'a> {
-    /// Flags.
+    /// Command-line flags.
     pub flags: &'a Flags,
     /// The proxy.
     pub proxy: &'a Proxy,
-    /// With which it asks.
+    /// ACL token for xDS requests.
     pub token: &'a str,
-    /// Host of the agent, for places without one.
+    /// Host of the agent, used if the gRPC address has none.
     pub host: String,
-    /// Where the agent speaks gRPC.
+    /// The agent's gRPC address.
     pub place: &'a str,
-    /// File and directory with the authorities of that port.
+    /// CA file and CA directory for the gRPC port.
     pub authorities: (&'a str, &'a str),
-    /// Files of the certificate that Envoy shows there, and of its key.
+    /// Paths of Envoy's client certificate and key.
     pub certificate: [&'a str; 2],
-    /// The agent lets nobody in without one.
+    /// Whether the agent requires a client certificate.
     pub wants_certificate: bool,
 }
 
@@ -42,11 +42,11 @@ fn socket(address: SocketAddr) -> Value {
     json!({ "socket_address": { "address": address.ip().to_string(), "port_value": address.port() } })
 }
 
-/// An address and port; names are looked up, for Envoy takes none here.
+/// Resolves `host:port`, because Envoy does not accept host names here.
 fn resolved(text: &str, what: &str) -> Result<SocketAddr, String> {
     let mut found = text.to_socket_addrs().map_err(|error| format!("{what} {text}: {error}"))?;
-    let first = found.next().ok_or_else(|| format!("{what} {text}: it has no address"))?;
-    // both families are usual for localhost, and agents listen on the older one
+    let first = found.next().ok_or_else(|| format!("{what} {text}: no addresses found"))?;
+    // localhost usually resolves to both families, and agents listen on IPv4.
     Ok(found.chain([first]).find(SocketAddr::is_ipv4).unwrap_or(first))
 }
 
@@ -54,7 +54,7 @@ fn address(text: &str, what: &str) -> Result<Value, String> {
     resolved(text, what).map(socket)
 }
 
-/// The certificates of a file, or of the files of a directory.
+/// Reads the CA certificates from a file, or from all files in a directory.
 fn authorities((file, folder): (&str, &str)) -> Result<String, String> {
     let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()));
     match (file, folder) {
@@ -75,20 +75,20 @@ impl Bootstrap<'_> {
         self.proxy.config.get(name).and_then(Value::as_str).filter(|text| !text.is_empty())
     }
 
-    /// The cluster of the agent.
+    /// Builds the cluster for the agent's xDS server.
     fn agent(&self) -> Result<Value, String> {
-        let place = self.place;
-        let (is_tls, rest) = match place.split_once("://") {
+        let grpc_addr = self.place;
+        let (is_tls, rest) = match grpc_addr.split_once("://") {
             Some(("unix", path)) => (false, format!("unix:{path}")),
             Some(("https", rest)) => (true, rest.to_owned()),
             Some(("http", rest)) => (false, rest.to_owned()),
             Some((scheme, _)) => return Err(format!("unknown scheme of -grpc-addr: {scheme}")),
-            None => (false, place.to_owned()),
+            None => (false, grpc_addr.to_owned()),
         };
         let at = match rest.strip_prefix("unix:") {
             Some(path) => json!({ "pipe": { "path": path } }),
-            None if rest.starts_with(':') => address(&format!("{}{rest}", self.host), "the address for xDS")?,
-            None => address(&rest, "the address for xDS")?,
+            None if rest.starts_with(':') => address(&format!("{}{rest}", self.host), "xDS address")?,
+            None => address(&rest, "xDS address")?,
         };
         let trusted = authorities(self.authorities)?;
         let options = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
@@ -109,7 +109,7 @@ impl Bootstrap<'_> {
         if is_tls {
             if trusted.is_empty() {
                 return Err(
-                    "the agent speaks TLS here: -grpc-ca-file or -grpc-ca-path must say whose certificates are good"
+                    "the agent's gRPC port uses TLS: set -grpc-ca-file or -grpc-ca-path"
                         .into(),
                 );
             }
@@ -119,8 +119,8 @@ impl Bootstrap<'_> {
                 let [chain, key] = self.certificate.map(|path| file(path).map_err(|error| format!("{path}: {error}")));
                 common["tls_certificates"] = json!([{ "certificate_chain": chain?, "private_key": key? }]);
             } else if self.wants_certificate {
-                return Err("the agent wants to see a certificate here: name one with -client-cert and -client-key, or have the agent \
-                            do without, by tls { grpc { verify_incoming = false } }"
+                return Err("the agent requires a client certificate: set -client-cert and -client-key, or configure the agent \
+                            with tls { grpc { verify_incoming = false } }"
                     .into());
             }
             cluster["transport_socket"] = json!({ "name": "tls", "typed_config": {
@@ -131,7 +131,7 @@ impl Bootstrap<'_> {
         Ok(cluster)
     }
 
-    /// Tags of all metrics.
+    /// Builds the stats config with its tags.
     fn stats(&self) -> Value {
         let found = tags::tags(!self.flags.omit_deprecated_tags);
         let mut all: Vec<Value> = found.map(|(name, regex)| json!({ "regex": regex, "tag_name": name })).collect();
@@ -149,7 +149,7 @@ impl Bootstrap<'_> {
         json!({ "stats_tags": all, "use_all_default_tags": true })
     }
 
-    /// A listener of this Envoy alone that passes one path on to a cluster as another.
+    /// Builds a static listener that forwards one path to a cluster, rewriting the path.
     fn page(name: &str, at: &str, path: (&str, &str), cluster: &str) -> Result<Value, String> {
         let typed = |name: &str, mut value: Value| {
             value["@type"] = format!("type.googleapis.com/envoy.extensions.filters.{name}").into();
@@ -170,7 +170,7 @@ impl Bootstrap<'_> {
         }] }] }))
     }
 
-    /// Pages for Prometheus, for statistics and for whoever asks whether it is ready.
+    /// Builds the clusters and listeners for the Prometheus, stats and readiness endpoints.
     fn pages(&self, admin: SocketAddr) -> Result<(Vec<Value>, Vec<Value>), String> {
         let cluster = |name: &str, at: SocketAddr| {
             json!({ "name": name, "connect_timeout": "5s", "type": "STATIC", "load_assignment": {
@@ -209,7 +209,7 @@ impl Bootstrap<'_> {
         Ok((clusters, listeners))
     }
 
-    /// Where statistics are sent, by the settings that name an address.
+    /// Builds the statsd and DogStatsD sinks.
     fn sinks(&self) -> Result<Vec<Value>, String> {
         let kinds = [
             ("envoy_statsd_url", "envoy.stat_sinks.statsd", "envoy.config.metrics.v3.StatsdSink"),
@@ -219,7 +219,7 @@ impl Bootstrap<'_> {
         for (key, name, kind) in kinds {
             let Some(url) = self.setting(key) else { continue };
             let at = match url.split_once("://") {
-                Some(("udp", place)) => address(place, key)?,
+                Some(("udp", host_port)) => address(host_port, key)?,
                 Some(("unix", path)) => json!({ "pipe": { "path": path } }),
                 _ => return Err(format!("{key} must begin with udp:// or unix://: {url}")),
             };
@@ -228,32 +228,32 @@ impl Bootstrap<'_> {
         Ok(sinks)
     }
 
-    /// Puts the pieces of JSON of the settings where they belong.
+    /// Merges the escape-hatch JSON from the proxy config into the bootstrap.
     fn add_pieces(&self, document: &mut Value) -> Result<(), String> {
         for (key, path) in PIECES {
             let Some(text) = self.setting(key) else { continue };
-            let failed = |error: serde_json::Error| format!("{key} is no JSON: {error}");
-            let place = path.iter().fold(&mut *document, |place, name| &mut place[*name]);
-            match place {
-                // several stand behind each other, without the brackets of a list
+            let failed = |error: serde_json::Error| format!("{key} is not valid JSON: {error}");
+            let slot = path.iter().fold(&mut *document, |slot, name| &mut slot[*name]);
+            match slot {
+                // The value is a comma-separated list without brackets.
                 Value::Array(list) => {
                     list.extend(serde_json::from_str::<Vec<Value>>(&format!("[{text}]")).map_err(failed)?)
                 }
-                place => *place = serde_json::from_str(text).map_err(failed)?,
+                slot => *slot = serde_json::from_str(text).map_err(failed)?,
             }
         }
         Ok(())
     }
 
-    /// The configuration.
+    /// Builds the bootstrap configuration.
     ///
     /// # Errors
-    /// An address or a file that is none, or a setting that cannot be read.
+    /// Returns an error if an address, file or proxy config value is invalid.
     pub fn document(&self) -> Result<Value, String> {
         let proxy = self.proxy;
         if self.setting("envoy_bootstrap_json_tpl").is_some() {
-            return Err("envoy_bootstrap_json_tpl is a template of Go, which cannot be filled in here: \
-                        use -bootstrap and change what it prints"
+            return Err("envoy_bootstrap_json_tpl is a Go template, which is not supported: \
+                        use -bootstrap and edit its output"
                 .to_owned());
         }
         let admin = resolved(&self.flags.admin_bind, "-admin-bind")?;
@@ -285,7 +285,7 @@ impl Bootstrap<'_> {
                 "ads_config": {
                     "api_type": "DELTA_GRPC",
                     "transport_api_version": "V3",
-                    // else each acknowledgement says again what this Envoy can do: 61 KB
+                    // Otherwise every ACK repeats the node's 61 KB list of extensions.
                     "set_node_on_first_message_only": true,
                     "grpc_services": {
                         "initial_metadata": [{ "key": "x-consul-token", "value": self.token }],
@@ -302,7 +302,7 @@ impl Bootstrap<'_> {
     }
 }
 
-/// Leaves out what is empty at the top.
+/// Removes top-level fields that are null or empty lists.
 fn without_nothing(document: Value) -> Value {
     let Value::Object(fields) = document else { return document };
     let is_empty = |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);

@@ -18,95 +18,96 @@ use bootstrap::Bootstrap;
 use clap::ValueHint;
 use tribune_client::Client;
 
-/// The command.
+/// The `connect envoy` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "envoy"],
     "Runs or Configures Envoy as a Connect proxy",
     "Usage: {program} connect envoy [options] [-- pass-through options]
 
-  Writes the configuration with which an Envoy asks the agent for everything
-  else, and becomes that Envoy. The proxy must be registered with the agent.
+  Generates a bootstrap configuration that points Envoy at the agent's xDS
+  server, then executes Envoy. The proxy must be registered with the agent.
 
-  The sidecar proxy of the service with the id web:
+  Run the sidecar proxy of the service with ID web:
 
       $ {program} connect envoy -sidecar-for web
 
-  The same, with options for Envoy itself:
+  Pass options to Envoy:
 
       $ {program} connect envoy -sidecar-for web -- -l debug
 
-  The configuration alone, for an Envoy that something else starts:
+  Only print the bootstrap configuration:
 
       $ {program} connect envoy -sidecar-for web -bootstrap > bootstrap.json
 
-  A gateway:
+  Register and run a gateway:
 
       $ {program} connect envoy -gateway=mesh -register -address 192.0.2.1:8443",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Deprecated. File for the log of Envoy's admin interface.
     #[arg(long, default_value = "/dev/null", value_hint = ValueHint::FilePath)]
     admin_access_log_path: String,
-    /// Where Envoy's admin interface listens, address:port.
+    /// Bind address of Envoy's admin API, as address:port.
     #[arg(long, default_value = "localhost:19000")]
     admin_bind: String,
-    /// Print the configuration and do not start Envoy.
+    /// Print the bootstrap configuration instead of starting Envoy.
     #[arg(long)]
     bootstrap: bool,
-    /// The program; 'envoy' in PATH by default.
+    /// Path of the Envoy binary. Defaults to 'envoy' in PATH.
     #[arg(long, value_hint = ValueHint::ExecutablePath)]
     envoy_binary: Option<String>,
-    /// Address of a listener that answers /ready while Envoy is.
+    /// Bind address of a listener that exposes Envoy's /ready endpoint.
     #[arg(long)]
     envoy_ready_bind_address: Option<String>,
-    /// Port of that listener.
+    /// Port of the /ready listener.
     #[arg(long, default_value_t = 0)]
     envoy_ready_bind_port: u16,
-    /// Ignored, for the sake of older scripts.
+    /// Ignored; accepted for compatibility with older scripts.
     #[arg(long)]
     envoy_version: Option<String>,
     #[command(flatten)]
     gateway: Gateway,
-    /// Where the agent speaks gRPC: [http(s)://]host:port or unix:///path. The agent tells it by default.
+    /// The agent's gRPC address: [http(s)://]host:port or unix:///path. Discovered from the agent
+    /// by default.
     #[arg(long, env = "CONSUL_GRPC_ADDR")]
     grpc_addr: Option<String>,
-    /// File with the CA certificates (PEM) of that port; those of the HTTP API by default.
+    /// CA file (PEM) for the gRPC port. Defaults to that of the HTTP API.
     #[arg(long, env = "CONSUL_GRPC_CACERT", value_hint = ValueHint::FilePath)]
     grpc_ca_file: Option<String>,
-    /// Directory with files of such certificates.
+    /// Directory of CA files for the gRPC port.
     #[arg(long, env = "CONSUL_GRPC_CAPATH", value_hint = ValueHint::DirPath)]
     grpc_ca_path: Option<String>,
-    /// Start versions of Envoy too that are older than what the agent supports.
+    /// Start Envoy even if it is older than the supported versions.
     #[arg(long)]
     ignore_envoy_compatibility: bool,
-    /// Do not use what proxy-defaults says.
+    /// Do not apply the proxy-defaults config entry.
     #[arg(long)]
     no_central_config: bool,
     /// Node on which the proxy of -proxy-id is registered; the local agent's by default.
     #[arg(long, add = Known::Nodes.completer())]
     node_name: Option<String>,
-    /// Leave out the older names of tags in metrics.
+    /// Omit deprecated tag names from metrics.
     #[arg(long)]
     omit_deprecated_tags: bool,
-    /// Port of a program of this machine that gathers metrics, which Prometheus gets in the place of Envoy's own.
+    /// Port of a local metrics backend to expose to Prometheus instead of Envoy's own metrics.
     #[arg(long)]
     prometheus_backend_port: Option<u16>,
-    /// Path at which Prometheus asks.
+    /// Path that Prometheus scrapes.
     #[arg(long, default_value = "/metrics")]
     prometheus_scrape_path: String,
-    /// Id of the proxy's registration.
+    /// ID of the proxy's registration.
     #[arg(long, env = "CONNECT_PROXY_ID", add = Known::ServiceIds.completer())]
     proxy_id: Option<String>,
     /// Register the gateway with the local agent first; with -gateway.
     #[arg(long)]
     register: bool,
-    /// Name of the gateway's registration; that of its kind by default.
+    /// Service name of the gateway. Defaults to its kind.
     #[arg(long, add = Known::Services.completer())]
     service: Option<String>,
-    /// Id of a service on the local agent whose registered sidecar this is.
+    /// ID of the local service whose sidecar proxy to run.
     #[arg(long, env = "CONNECT_SIDECAR_FOR", add = Known::ServiceIds.completer())]
     sidecar_for: Option<String>,
     words: Vec<String>,
@@ -115,7 +116,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Id of the registration, which is made if that is asked for.
+    /// Returns the proxy's service ID, registering the gateway first with `-register`.
     async fn id(&self, cx: &Context, client: &Client) -> Result<String, String> {
         let kind = self.gateway.kind(self.register)?;
         let Some(kind) = kind.filter(|_| self.register) else {
@@ -164,7 +165,7 @@ impl Run for Flags {
             cx.error("No ACL token was provided to Envoy. Because the ACL system is enabled, pass a suitable ACL token for this service to Envoy to avoid potential communication failure.");
         }
         let place = match set(&self.grpc_addr) {
-            // Envoy would speak plainly to a port with TLS for ever
+            // Otherwise Envoy would retry plaintext against the TLS port forever.
             Some(place) if port.tls.as_ref().is_some_and(|tls| !place.contains("://") && place.ends_with(tls)) => {
                 format!("https://{place}")
             }
@@ -196,7 +197,7 @@ impl Run for Flags {
         }
         if let Some(taken) = start::taken(&bootstrap) {
             return Err(Exit::error(format!(
-                "{taken} is in use, perhaps by another Envoy: choose another place with -admin-bind"
+                "{taken} is in use, perhaps by another Envoy: choose another address with -admin-bind"
             )));
         }
         let program = start::find(set(&self.envoy_binary)).map_err(Exit::error)?;

@@ -1,4 +1,4 @@
-//! Becoming an Envoy.
+//! Locates, checks and executes the Envoy binary.
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::stat::Mode;
@@ -13,31 +13,33 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Options that only make sense when one Envoy takes over from another, which is off without them.
+/// Envoy's hot restart options. Hot restart is disabled unless one of them is given.
 const HOT_RESTART: [&str; 3] = ["--restart-epoch", "--hot-restart-version", "--parent-shutdown-time-s"];
 
-/// How long connections go on that a change of their listener has ended, in seconds. New certificates and routes change no listener; a rule about a
-/// service that speaks no HTTP does, and Envoy's own 600 seconds are long for somebody who is no longer allowed in.
+/// Drain time for connections of a replaced listener, in seconds. Certificate and route changes do
+/// not replace listeners, but L4 intention changes do, and Envoy's default of 600 seconds would
+/// keep denied clients connected for too long.
 const DRAIN: (&str, &str) = ("--drain-time-s", "5");
 
-/// The program: what was named, or `envoy` in PATH.
+/// Returns the path of the Envoy binary: `named`, or `envoy` in PATH.
 ///
 /// # Errors
-/// There is none.
+/// Returns an error if the binary does not exist.
 pub fn find(named: Option<&str>) -> Result<PathBuf, String> {
     let failed = |why: &str| format!("Couldn't find envoy binary: {why}");
     if let Some(named) = named {
         let path = PathBuf::from(named);
-        return if path.is_file() { Ok(path) } else { Err(failed(&format!("{named} is no file"))) };
+        return if path.is_file() { Ok(path) } else { Err(failed(&format!("{named} is not a file"))) };
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut places = std::env::split_paths(&path).map(|folder| folder.join("envoy"));
     places.find(|path| path.is_file()).ok_or_else(|| {
-        failed("there is no envoy in PATH. Install it, or name it with -envoy-binary; the built-in proxy needs no other program: connect proxy")
+        failed("envoy is not in PATH. Install it, set -envoy-binary, or use the built-in proxy: connect proxy")
     })
 }
 
-/// The place of the admin interface, if somebody else is there. Envoy would end for it, in the middle of a long log.
+/// Returns the admin address if it is already in use. Envoy would exit with the cause buried in a
+/// long log.
 pub fn taken(bootstrap: &Value) -> Option<SocketAddr> {
     let socket = &bootstrap["admin"]["address"]["socket_address"];
     let port = u16::try_from(socket["port_value"].as_u64()?).ok().filter(|port| *port > 0)?;
@@ -50,31 +52,32 @@ fn minor(version: &str) -> Option<(u32, u32)> {
     Some((parts.next()??, parts.next()??))
 }
 
-/// Refuses an Envoy that is older than all that the agent supports. Newer ones are the affair of the agent, which notes them.
+/// Rejects an Envoy older than every supported version. Newer versions are left to the agent, which
+/// logs them.
 ///
 /// # Errors
-/// It is too old, or does not say how old it is.
+/// Returns an error if Envoy is too old or its version cannot be determined.
 pub fn check(program: &Path, supported: &[String]) -> Result<(), String> {
     let failed = |why: &dyn std::fmt::Display| format!("Couldn't get envoy version for compatibility check: {why}");
     let output = Command::new(program).arg("--version").output().map_err(|error| failed(&error))?;
     let text = String::from_utf8_lossy(&output.stdout);
     // `envoy  version: 1d2b…/1.40.2/Clean/RELEASE/BoringSSL`
-    let version = text.split('/').nth(1).ok_or_else(|| failed(&"it does not tell it"))?;
+    let version = text.split('/').nth(1).ok_or_else(|| failed(&"no version in the output of --version"))?;
     let oldest = supported.iter().filter_map(|version| minor(version)).min();
     match (minor(version), oldest) {
         (Some(own), Some(oldest)) if own < oldest => Err(format!(
             "Envoy version {version} is not supported. If there is a reason you need to use this version of envoy use the \
-             ignore-envoy-compatibility flag. The oldest that is supported is {}.{}",
+             ignore-envoy-compatibility flag. The oldest supported version is {}.{}",
             oldest.0, oldest.1
         )),
         _ => Ok(()),
     }
 }
 
-/// Puts Envoy in the place of this process. Its configuration may hold a token, so it never lies in a file: a process of this program hands
-/// it over through a named pipe, the only thing of that kind that Envoy reads.
+/// Replaces this process with Envoy. The bootstrap can contain a token, so it is never written to
+/// disk: a child process passes it through a named pipe, the only kind of pipe that Envoy reads.
 ///
-/// Returns why it did not work.
+/// Returns only on failure, with the error message.
 pub fn replace(program: &Path, bootstrap: &Value, words: &[String]) -> String {
     let pipe = std::env::temp_dir().join(format!("envoy-{:016x}-bootstrap.json", rand::random::<u64>()));
     let mut child = match hand_over(&pipe, bootstrap) {
@@ -105,22 +108,22 @@ fn hand_over(pipe: &Path, bootstrap: &Value) -> io::Result<Child> {
     Ok(child)
 }
 
-/// The word that makes this command the one that writes into the pipe.
+/// The argument that runs this command as the pipe writer.
 pub const WRITER: &str = "pipe-bootstrap";
 
-/// Time for Envoy to begin to read.
+/// How long to wait for Envoy to open the pipe.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Writes standard input into a named pipe and removes the pipe.
 ///
 /// # Errors
-/// Nobody reads.
+/// Returns an error if no reader opens the pipe in time, or on I/O failure.
 pub fn write(pipe: &Path) -> io::Result<()> {
     let mut text = Vec::new();
     io::stdin().read_to_end(&mut text)?;
     let begun = Instant::now();
     let written = loop {
-        // a pipe that nobody reads cannot be opened like this
+        // A non-blocking open fails with ENXIO until the pipe has a reader.
         match OpenOptions::new().write(true).custom_flags(nix::libc::O_NONBLOCK).open(pipe) {
             Ok(file) => break wait_from_now_on(&file).and_then(|()| (&file).write_all(&text)),
             Err(error) if error.raw_os_error() != Some(nix::libc::ENXIO) || begun.elapsed() > PATIENCE => {
@@ -133,7 +136,7 @@ pub fn write(pipe: &Path) -> io::Result<()> {
     written
 }
 
-/// From now on writing waits for the reader.
+/// Switches the file to blocking mode.
 fn wait_from_now_on(file: &File) -> io::Result<()> {
     fcntl(file, FcntlArg::F_SETFL(OFlag::empty()))?;
     Ok(())

@@ -1,6 +1,8 @@
-//! Tags that Envoy cuts out of the names of its metrics (`spec/mesh.md` 19.5). Names of clusters begin with server names of the mesh.
+//! Stats tags that Envoy extracts from metric names (`spec/mesh.md` 19.5). Cluster names start with
+//! the mesh SNI.
 
-/// Tag, and the expression that finds it: the first group is cut out, the second is the value.
+/// Tag names and regexes. The first group is removed from the metric name; the second is the tag
+/// value.
 const TAGS: [(&str, &str); 16] = [
     (
         "consul.destination.custom_hash",
@@ -50,7 +52,7 @@ const TAGS: [(&str, &str); 16] = [
     ("consul.upstream.partition", r"^(?:tcp|http)\.upstream\.([^.]+(?:\.[^.]+)?(?:\.([^.]+))?\.[^.]+\.)"),
 ];
 
-/// The same under older names.
+/// Deprecated tag names.
 const OLDER: [(&str, &str); 9] = [
     (
         "consul.custom_hash",
@@ -84,7 +86,7 @@ const OLDER: [(&str, &str); 9] = [
     ),
 ];
 
-/// All tags, or those with newer names.
+/// Returns the tags, optionally including the deprecated ones.
 pub fn tags(with_older: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
     TAGS.into_iter().chain(OLDER.into_iter().filter(move |_| with_older))
 }

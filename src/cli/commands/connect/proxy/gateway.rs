@@ -1,4 +1,4 @@
-//! `-gateway`: what flags say of a gateway, in the form in which agents register one (`spec/mesh.md` 12).
+//! `-gateway`: builds a gateway's service registration from flags (`spec/mesh.md` 12).
 
 use super::given::split;
 use super::set;
@@ -15,40 +15,43 @@ use tribune_types::{GoDuration, NodeService, go_quote};
 const KINDS: [(&str, &str); 4] =
     [("api", API_GATEWAY), ("ingress", INGRESS_GATEWAY), ("mesh", MESH_GATEWAY), ("terminating", TERMINATING_GATEWAY)];
 
-/// The port of a gateway where none is said.
+/// Default port of a gateway.
 const PORT: i64 = 8443;
 
-/// Flags about gateways.
+/// Gateway flags.
 #[derive(clap::Args)]
 pub struct Gateway {
-    /// Run a gateway of this kind. Without -proxy-id and -register it is the one that is registered with the local agent.
+    /// Run a gateway of this kind. Without -proxy-id and -register, uses the one registered with
+    /// the local agent.
     #[arg(long, add = one_of(&["api", "ingress", "mesh", "terminating"]))]
     gateway: Option<String>,
-    /// Where others in the datacenter find the gateway, host:port; with -gateway and -register.
+    /// LAN address to advertise, as host:port. Requires -gateway and -register.
     #[arg(long)]
     address: Option<String>,
-    /// Where other datacenters find it, host:port; with -gateway and -register.
+    /// WAN address to advertise, as host:port. Requires -gateway and -register.
     #[arg(long)]
     wan_address: Option<String>,
-    /// Let servers of other datacenters reach those of this one through the gateway; with -gateway=mesh and -register.
+    /// Expose this datacenter's servers for WAN federation. Requires -gateway=mesh and -register.
     #[arg(long)]
     expose_servers: bool,
-    /// Listen there instead, name=host:port; with -gateway and -register. May be given more than once.
+    /// Bind address, as name=host:port, overriding the default. Requires -gateway and -register.
+    /// May be repeated.
     #[arg(long, value_parser = bound)]
     bind_address: Vec<(String, ServiceAddress)>,
-    /// The agent forgets the gateway when it has not been heard of for so long; with -gateway and -register.
+    /// Deregister the gateway after its check has been critical for this long. Requires -gateway
+    /// and -register.
     #[arg(long, default_value = "6h")]
     pub deregister_after_critical: GoDuration,
 }
 
-/// Reads `name=host:port`.
+/// Parses `name=host:port`.
 fn bound(text: &str) -> Result<(String, ServiceAddress), String> {
     let (name, place) =
         text.split_once('=').ok_or_else(|| format!("should be name=address:port in {}", go_quote(text)))?;
     Ok((name.to_owned(), address(place)?))
 }
 
-/// Reads `host:port`, `host` or `:port`; templates are expanded.
+/// Parses `host:port`, `host` or `:port`, expanding address templates.
 fn address(text: &str) -> Result<ServiceAddress, String> {
     let expanded = match text.contains("{{") {
         true => sockaddr::expand(text, &sockaddr::all()?)?,
@@ -60,16 +63,16 @@ fn address(text: &str) -> Result<ServiceAddress, String> {
     Ok(ServiceAddress { address: host.to_owned(), port })
 }
 
-/// Whether this machine can listen there.
+/// Returns whether this machine can bind the address.
 fn is_own(place: &ServiceAddress) -> bool {
     place.address.parse::<IpAddr>().is_ok_and(|ip| TcpListener::bind((ip, 0)).is_ok())
 }
 
 impl Gateway {
-    /// The kind that is asked for, of a gateway that is to be registered or is already.
+    /// Returns the service kind selected by `-gateway`.
     ///
     /// # Errors
-    /// There is no such kind, or it has no servers behind it.
+    /// Returns an error if the kind is unknown or `-expose-servers` is used incorrectly.
     pub fn kind(&self, register: bool) -> Result<Option<&'static str>, String> {
         let found = match set(&self.gateway) {
             None => None,
@@ -87,10 +90,10 @@ impl Gateway {
         Ok(found)
     }
 
-    /// The registration of a gateway.
+    /// Builds the gateway's registration.
     ///
     /// # Errors
-    /// Addresses that are none, or at which nobody here can listen.
+    /// Returns an error if an address is invalid or cannot be bound.
     pub fn registration(&self, kind: &str, id: &str, name: &str) -> Result<NodeService, String> {
         let place = |flag: &Option<String>| set(flag).map(address).transpose();
         let (lan, wan) = (place(&self.address)?, place(&self.wan_address)?);

@@ -1,11 +1,11 @@
-//! A proxy that flags describe, in the form in which agents register one.
+//! Builds a proxy's service registration from flags.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use tribune_types::service::{CONNECT_PROXY, ConnectProxyConfig};
 use tribune_types::{NodeService, validate};
 
-/// A service that is to be reached.
+/// An upstream given with `-upstream`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upstream {
     name: String,
@@ -15,10 +15,10 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// Reads `name[.service|.query]:[address:]port`.
+    /// Parses `name[.service|.query]:[address:]port`.
     ///
     /// # Errors
-    /// In the reference's words.
+    /// Returns Consul's error message if the value is malformed.
     pub fn parse(text: &str) -> Result<Upstream, String> {
         let (name, place) =
             text.split_once(':').ok_or_else(|| format!("Upstream value should be name:addr in {text:?}"))?;
@@ -32,7 +32,7 @@ impl Upstream {
         Ok(Upstream { name: name.to_owned(), is_query, address: address.to_owned(), port })
     }
 
-    /// The same as a part of a registration; looked for in a datacenter, or in the agent's own when that is empty.
+    /// Converts to a registration's upstream. An empty `datacenter` means the agent's own.
     pub fn registered(&self, datacenter: &str) -> tribune_types::service::Upstream {
         tribune_types::service::Upstream {
             destination_type: if self.is_query { "prepared_query" } else { "service" }.to_owned(),
@@ -45,14 +45,14 @@ impl Upstream {
     }
 }
 
-/// As the command tells it: `db => 127.0.0.1:8181`.
+/// Formats as in the command's output: `db => 127.0.0.1:8181`.
 impl fmt::Display for Upstream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} => {}:{}", self.name, self.address, self.port)
     }
 }
 
-/// `host:port`; a host in brackets loses them.
+/// Splits `host:port`, removing brackets around the host.
 pub fn split(address: &str) -> Result<(&str, i64), String> {
     let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("address {address}: missing port in address"))?;
     Ok((host.trim_matches(['[', ']']), i64::from(self::port(port)?)))
@@ -65,10 +65,11 @@ fn port(text: &str) -> Result<u16, String> {
     })
 }
 
-/// The registration that a proxy would have. `public` is where the mesh comes, and where the service itself is.
+/// Builds a proxy registration. `public` holds the public listener's address and the local
+/// service's address.
 ///
 /// # Errors
-/// An address without a port; upstreams that cannot be, or not side by side.
+/// Returns an error if an address has no port, or if upstreams are invalid or conflict.
 pub fn proxy(
     service: &str,
     public: Option<(&str, &str)>,

@@ -1,4 +1,4 @@
-//! `-metrics-addr`: what a proxy counts, for whoever asks.
+//! `-metrics-addr`: serves the proxy's metrics in Prometheus format.
 
 use hyper::Response;
 use hyper::header::CONTENT_TYPE;
@@ -13,25 +13,25 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tribune_telemetry::metrics;
 
-/// Askers at a time.
+/// Maximum number of concurrent scrapes.
 const ASKERS: usize = 16;
 
-/// Time for one of them.
+/// Time limit for one scrape.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Longest head of a request, bytes.
+/// Maximum size of a request head.
 const HEAD: usize = 8 << 10;
 
-/// Begins to count, and listens.
+/// Starts metrics collection and binds the listener.
 ///
 /// # Errors
-/// The address cannot be had.
+/// Returns an error if the address cannot be bound.
 pub async fn open(address: &str) -> io::Result<TcpListener> {
     metrics::start(metrics::Settings { disable_hostname: true, ..metrics::Settings::default() });
     TcpListener::bind(if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() }).await
 }
 
-/// Gives the metrics to everybody who asks, whatever the path.
+/// Serves the metrics on every path, without authentication.
 pub async fn serve(listener: TcpListener) {
     let places = Arc::new(Semaphore::new(ASKERS));
     loop {

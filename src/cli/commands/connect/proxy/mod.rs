@@ -1,4 +1,5 @@
-//! `connect proxy`: the built-in proxy as a program of its own (`spec/cli.md` 13.3, `spec/mesh.md` 11.1).
+//! `connect proxy`: runs the built-in proxy as a standalone process (`spec/cli.md` 13.3,
+//! `spec/mesh.md` 11.1).
 
 pub mod gateway;
 mod given;
@@ -21,75 +22,76 @@ use tribune_config::{LogLevel, NO_LOG_LEVEL};
 use tribune_sidecar::{Answer, Question, Sidecar};
 use tribune_telemetry::logging;
 
-/// The command.
+/// The `connect proxy` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "proxy"],
-    "Runs a Consul Connect proxy",
+    "Runs the built-in service mesh proxy",
     "Usage: {program} connect proxy [options]
 
-  Runs the built-in proxy of the service mesh until it is interrupted. It
-  takes connections of the mesh for a service, makes those that the service
-  wants, or both. The token needs service:write on the service.
+  Runs the built-in proxy until it is interrupted. It accepts inbound mesh
+  connections for a service, proxies the service's upstreams, or both. The
+  token needs service:write on the service.
 
   For a service that is registered with a sidecar_service:
 
       $ {program} connect proxy -sidecar-for web
 
-  Without a registration: programs that connect to port 8181 reach db as web.
+  Without a registration, proxy port 8181 to db using the identity of web:
 
       $ {program} connect proxy -service web -upstream db:8181
 
-  Connections of the mesh to port 8443 that the intentions of web allow are
-  passed on to port 8080:
+  Accept mesh connections on port 8443, enforce the intentions of web, and
+  forward to port 8080:
 
       $ {program} connect proxy -service web -service-addr 127.0.0.1:8080 -listen :8443
 
-  A gateway: a way into the mesh, out of it, or from one datacenter to another.
+  Register and run a gateway:
 
       $ {program} connect proxy -gateway=ingress -register -service entrance \\
           -address 10.0.0.1:8443
 
-  On SIGINT and SIGTERM it takes no more connections and gives those that are
-  there 10 seconds to finish; a second signal ends it at once.",
+  On SIGINT or SIGTERM, the proxy stops accepting connections and drains open
+  ones for up to 10 seconds. A second signal stops it immediately.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Take connections of the mesh at this address, host:port; with -service and -service-addr.
+    /// Address of the public listener, as host:port. Requires -service and -service-addr.
     #[arg(long)]
     listen: Option<String>,
     /// Write the log as JSON.
     #[arg(long)]
     log_json: bool,
-    /// Lowest level of the log.
+    /// Minimum log level.
     #[arg(long, default_value = "INFO", add = one_of(&["debug", "err", "info", "trace", "warn"]))]
     log_level: String,
-    /// Serve the metrics of the proxy at this address, host:port, in the text format of Prometheus.
+    /// Serve Prometheus metrics at this host:port.
     #[arg(long)]
     metrics_addr: Option<String>,
-    /// Of the reference: an address for profiles. There are none here; see -metrics-addr.
+    /// Ignored; accepted for compatibility with Consul. See -metrics-addr.
     #[arg(long)]
     pprof_addr: Option<String>,
-    /// Id of the proxy's registration on the local agent.
+    /// ID of the proxy's registration on the local agent.
     #[arg(long, env = "CONNECT_PROXY_ID", add = Known::ServiceIds.completer())]
     proxy_id: Option<String>,
     /// Register the proxy with the local agent for as long as it runs; with -service and -listen.
     #[arg(long)]
     register: bool,
-    /// Added to the id of that registration, to tell several proxies of a service apart.
+    /// Suffix for the registered ID, to distinguish several proxies of one service.
     #[arg(long)]
     register_id: Option<String>,
-    /// Name of the service that the proxy stands for.
+    /// Name of the service that the proxy represents.
     #[arg(long, add = Known::Services.completer())]
     service: Option<String>,
-    /// Where the service itself is, host:port; with -listen.
+    /// Address of the local service, as host:port. Used with -listen.
     #[arg(long)]
     service_addr: Option<String>,
-    /// Id of a service on the local agent whose registered sidecar this proxy is.
+    /// ID of the local service whose sidecar proxy to run.
     #[arg(long, env = "CONNECT_SIDECAR_FOR", add = Known::ServiceIds.completer())]
     sidecar_for: Option<String>,
-    /// A service that is to be reached, name:port or name:address:port; name.query is a prepared query. May be given more than once.
+    /// Upstream, as name:port or name:address:port. Use name.query for a prepared query. May be
+    /// repeated.
     #[arg(long, value_parser = Upstream::parse)]
     upstream: Vec<Upstream>,
     words: Vec<String>,
@@ -99,10 +101,10 @@ pub struct Flags {
     api: Api<Server, ()>,
 }
 
-/// How long connections may go on when the proxy ends.
+/// How long connections may drain at shutdown.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Which proxy it is, and what is known of it without asking.
+/// The proxy's ID and the query results that the flags already determine.
 struct Plan {
     id: String,
     known: Vec<(Question, Answer)>,
@@ -119,7 +121,7 @@ impl Run for Flags {
         memory::refuse_huge_pages();
         cx.output("Consul Connect proxy starting...");
         let client = self.client(cx)?;
-        // connections belong to the runtime in which they were made
+        // Connections are tied to the runtime that created them.
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("proxy").build();
         let runtime = runtime.or_exit("Failed running proxy")?;
         let plan = self.plan(cx, &runtime, &client)?;
@@ -132,7 +134,7 @@ impl Run for Flags {
         cx.output("\nLog data will now stream in as it occurs:\n");
         logging::release();
         if set(&self.pprof_addr).is_some() {
-            tracing::warn!(target: "proxy", "there are no profiles: -metrics-addr serves metrics");
+            tracing::warn!(target: "proxy", "profiling is not supported, use -metrics-addr for metrics");
         }
         runtime.block_on(async {
             if let Some(listener) = metrics {
@@ -141,13 +143,13 @@ impl Run for Flags {
             tokio::spawn(memory::keep_small());
             live(cx, client, plan).await;
         });
-        // whoever is still connected had his time
+        // The drain timeout has passed; drop the remaining connections.
         runtime.shutdown_background();
         Ok(())
     }
 }
 
-/// Runs the proxy until a signal comes.
+/// Runs the proxy until it receives a signal.
 async fn live(cx: &Context, client: Client, plan: Plan) {
     let source = Arc::new(tribune_sidecar::Api::new(client.clone()));
     let sidecar = Sidecar::start(source, &plan.id, plan.known);
@@ -167,14 +169,14 @@ async fn live(cx: &Context, client: Client, plan: Plan) {
 }
 
 impl Flags {
-    /// The agent is asked about itself: another datacenter is where services are looked for.
+    /// Creates a client for the local datacenter. `-datacenter` applies only to upstreams.
     fn client(&self, cx: &Context) -> Result<Client, Exit> {
         let made = settings(cx, &self.api)
             .and_then(|settings| Client::new(Settings { datacenter: String::new(), ..settings }));
         made.or_exit("Error connecting to Consul agent")
     }
 
-    /// Which gateway it is, told on stdout.
+    /// Determines which gateway to run and prints it to stdout.
     fn gateway_plan(&self, cx: &Context, client: &Client, kind: &str) -> Result<Plan, Exit> {
         let wrong = "Error preparing configuration";
         let name = set(&self.service).unwrap_or(kind);
@@ -195,7 +197,7 @@ impl Flags {
         Ok(Plan { id, known, registration })
     }
 
-    /// Which proxy it is, told on stdout.
+    /// Determines which proxy to run and prints it to stdout.
     fn plan(&self, cx: &Context, runtime: &Runtime, client: &Client) -> Result<Plan, Exit> {
         let wrong = "Error preparing configuration";
         if let Some(kind) = self.gateway.kind(self.register).or_exit(wrong)? {

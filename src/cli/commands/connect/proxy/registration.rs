@@ -8,22 +8,22 @@ use tokio::time::{interval, timeout};
 use tribune_client::{Body, Client, Error, Params, Path};
 use tribune_types::{GoDuration, NodeService};
 
-/// Said when there is nothing to register.
+/// Error for `-register` when there is nothing to register.
 pub const REFUSED: &str = "Failed initializing registration: -register may only be specified with -service and -listen";
 
-/// Time between two signs of life. The agent waits three times as long for one.
+/// Interval between heartbeats. The check's TTL is three times as long.
 const BEAT: Duration = Duration::from_secs(10);
 
-/// Longest wait for the agent when the proxy ends.
+/// Time limit for deregistering at shutdown.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the agent is told.
+/// A service registration to send to the agent.
 pub struct Registration {
     id: String,
     body: Value,
 }
 
-/// A registration that is kept until [`Registered::end`].
+/// A registration that is maintained until [`Registered::end`].
 pub struct Registered {
     id: String,
     client: Client,
@@ -31,10 +31,10 @@ pub struct Registered {
 }
 
 impl Registration {
-    /// The registration of a proxy; `suffix` tells several of a service apart.
+    /// Builds a proxy's registration. `suffix` distinguishes several proxies of one service.
     pub fn new(proxy: &NodeService, suffix: Option<&str>) -> Registration {
         let id = suffix.map_or_else(|| proxy.id.clone(), |suffix| format!("{}-{suffix}", proxy.id));
-        // an address that stands for all of the machine is none that others could use
+        // A wildcard address cannot be advertised.
         let address = proxy.address.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
         let address = if address { "" } else { proxy.address.as_str() };
         let body = json!({
@@ -45,7 +45,8 @@ impl Registration {
         Registration { id, body }
     }
 
-    /// The registration of a gateway, which is forgotten when it has not been heard of for some time.
+    /// Builds a gateway's registration, which the agent removes after its check has been critical
+    /// for `deregister_after`.
     pub fn gateway(gateway: &NodeService, forgotten_after: GoDuration) -> Registration {
         let mut registration = Registration::new(gateway, None);
         let body = &mut registration.body;
@@ -56,7 +57,8 @@ impl Registration {
         registration
     }
 
-    /// The registration of a gateway that another program is, which gives no sign of life by itself: the agent connects to it.
+    /// Builds the registration of an external gateway (Envoy). It sends no heartbeats, so it gets a
+    /// TCP check.
     pub fn of_other_program(gateway: &NodeService, forgotten_after: GoDuration) -> Registration {
         let mut registration = Registration::gateway(gateway, forgotten_after);
         let host = if gateway.address.is_empty() { "127.0.0.1" } else { &gateway.address };
@@ -68,15 +70,16 @@ impl Registration {
         registration
     }
 
-    /// Registers it and leaves it to the agent.
+    /// Registers the service once.
     ///
     /// # Errors
-    /// The agent does not take it.
+    /// Returns an error if the request fails.
     pub async fn register(&self, client: &Client) -> Result<(), Error> {
         client.put("/v1/agent/service/register", Params::new(), Some(Body::json(&self.body))).await.map(drop)
     }
 
-    /// Registers it once it listens, and again whenever the agent has forgotten it.
+    /// Registers the service once it is listening, and again whenever the agent loses the
+    /// registration.
     pub fn keep(self, client: Client, listens: impl Future<Output = bool> + Send + 'static) -> Registered {
         let (id, own) = (self.id.clone(), client.clone());
         let task = tokio::spawn(async move {
@@ -97,7 +100,7 @@ impl Registration {
 
     async fn beat(&self, client: &Client, is_known: &mut bool) -> Result<(), Error> {
         let path = || Path::from("/v1/agent/check/pass").part(&check(&self.id));
-        // an agent that was started anew may have forgotten
+        // A restarted agent may have lost the registration.
         if *is_known && client.put(path(), Params::new(), None).await.is_ok() {
             return Ok(());
         }
@@ -107,13 +110,13 @@ impl Registration {
     }
 }
 
-/// The id of the proxy's check.
+/// Returns the ID of the proxy's TTL check.
 fn check(id: &str) -> String {
     format!("{id}-ttl")
 }
 
 impl Registered {
-    /// Takes the registration back.
+    /// Deregisters the service.
     pub async fn end(self) {
         self.task.abort();
         let path = Path::from("/v1/agent/service/deregister").part(&self.id);
@@ -121,7 +124,7 @@ impl Registered {
         let error = match ended {
             Ok(Ok(_)) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the agent says nothing".to_owned(),
+            Err(_) => "request timed out".to_owned(),
         };
         tracing::warn!(target: "proxy", service = self.id, error, "service deregister failed");
     }

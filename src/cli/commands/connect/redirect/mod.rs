@@ -1,5 +1,5 @@
-//! `connect redirect-traffic`: the rules that bring the connections of a machine to its transparent proxy (`spec/cli.md` 13.5,
-//! `spec/mesh.md` 15.2).
+//! `connect redirect-traffic`: installs the iptables rules for a transparent proxy (`spec/cli.md`
+//! 13.5, `spec/mesh.md` 15.2).
 
 mod rules;
 
@@ -13,61 +13,60 @@ use std::net::SocketAddr;
 use tribune_client::{Client, Error, Params, Path};
 use tribune_sidecar::OUTBOUND_PORT;
 
-/// The command.
+/// The `connect redirect-traffic` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["connect", "redirect-traffic"],
     "Applies iptables rules for traffic redirection",
     "Usage: {program} connect redirect-traffic [options]
 
-  Redirects the TCP connections that programs of this machine make to its
-  transparent proxy, and those that come in to the proxy's public listener.
-  Connections of the proxy itself are left alone, so it must run as a user of
-  its own. Needs root and iptables. Applied again, the new rules replace the
-  old ones.
+  Redirects this machine's outbound TCP connections to its transparent proxy,
+  and inbound connections to the proxy's public listener. The proxy's own
+  traffic is exempt, so it must run as a dedicated user. Requires root and
+  iptables. Running the command again replaces the previous rules.
 
       $ {program} connect redirect-traffic -proxy-uid 1234 -proxy-id web-sidecar-proxy
 
-  Virtual addresses need a route, such as 'ip route add 240.0.0.0/4 dev lo', on
-  a machine without a default route.",
+  On a machine without a default route, virtual IPs need a route such as
+  'ip route add 240.0.0.0/4 dev lo'.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Address of the DNS server that gets all questions of this machine.
+    /// IP address to redirect all DNS queries to.
     #[arg(long)]
     consul_dns_ip: Option<String>,
-    /// Port of that DNS server.
+    /// Port to redirect all DNS queries to.
     #[arg(long)]
     consul_dns_port: Option<u16>,
-    /// A port of this machine whose connections stay as they are. May be given more than once.
+    /// Inbound port to exclude from redirection. May be repeated.
     #[arg(long)]
     exclude_inbound_port: Vec<String>,
-    /// Addresses to which connections stay as they are. May be given more than once.
+    /// Outbound CIDR to exclude from redirection. May be repeated.
     #[arg(long)]
     exclude_outbound_cidr: Vec<String>,
-    /// A port to which connections stay as they are. May be given more than once.
+    /// Outbound port to exclude from redirection. May be repeated.
     #[arg(long)]
     exclude_outbound_port: Vec<String>,
-    /// A user whose connections stay as they are. May be given more than once.
+    /// User ID to exclude from redirection. May be repeated.
     #[arg(long)]
     exclude_uid: Vec<String>,
-    /// Network namespace that gets the rules, such as /var/run/netns/web.
+    /// Network namespace to apply the rules in, such as /var/run/netns/web.
     #[arg(long, value_hint = clap::ValueHint::AnyPath)]
     netns: Option<String>,
-    /// Node on which the proxy of -proxy-id is registered; the local agent's when it is left out.
+    /// Node on which the proxy of -proxy-id is registered. Defaults to the local agent's.
     #[arg(long, add = Known::Nodes.completer())]
     node_name: Option<String>,
-    /// Id of the proxy's registration, which says its ports and what stays as it is.
+    /// Service ID of the proxy. Its registration determines the ports and exclusions.
     #[arg(long, add = Known::ServiceIds.completer())]
     proxy_id: Option<String>,
-    /// Port of the proxy for connections that come in.
+    /// The proxy's inbound port.
     #[arg(long)]
     proxy_inbound_port: Option<u16>,
-    /// Port of the proxy for connections that go out. The default is 15001.
+    /// The proxy's outbound port. The default is 15001.
     #[arg(long)]
     proxy_outbound_port: Option<u16>,
-    /// User as which the proxy runs.
+    /// User ID that the proxy runs as.
     #[arg(long)]
     proxy_uid: Option<String>,
     #[command(flatten)]
@@ -113,13 +112,13 @@ impl Run for Flags {
     }
 }
 
-/// A port of a registration, which may be written as text.
+/// Reads a port that is given as a number or a string.
 fn port(value: &Value) -> Option<u16> {
     let number = value.as_u64().or_else(|| value.as_str()?.parse().ok())?;
     u16::try_from(number).ok().filter(|port| *port > 0)
 }
 
-/// Takes over what the registration of a proxy says of its ports.
+/// Copies the ports and exclusions from a proxy's registration into `rules`.
 fn follow(rules: &mut Rules, proxy: &Value, exposed: Vec<u16>) {
     let settings = &proxy["Proxy"];
     rules.inbound = port(&settings["Config"]["bind_port"]).or_else(|| port(&proxy["Port"])).unwrap_or(0);
@@ -132,7 +131,7 @@ fn follow(rules: &mut Rules, proxy: &Value, exposed: Vec<u16>) {
     rules.without_inbound_ports.extend(listeners.chain(paths).chain(exposed).map(|port| port.to_string()));
 }
 
-/// The registration of a proxy, and the ports at which it exposes checks.
+/// Fetches a proxy's registration and the ports on which it exposes checks.
 async fn registered(client: &Client, id: &str, node: Option<String>) -> Result<(Value, Vec<u16>), String> {
     let said = |error: Error| error.to_string();
     let missing = || format!("proxy service with ID {id:?} not found");

@@ -1,4 +1,4 @@
-//! The rules, and their way into the system: all of them, or none.
+//! Generates the iptables rules and applies them atomically.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -6,25 +6,25 @@ use std::process::{Command, Stdio};
 /// Which connections are redirected, and which are not.
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
-    /// User as which the proxy runs.
+    /// User ID that the proxy runs as.
     pub proxy_uid: String,
-    /// Port for connections that come in; 0 leaves them alone.
+    /// Inbound proxy port; 0 disables inbound redirection.
     pub inbound: u16,
-    /// Port for connections that go out.
+    /// Outbound proxy port.
     pub outbound: u16,
-    /// Where questions to DNS servers go.
+    /// IP address and port that DNS queries are redirected to.
     pub dns: (Option<String>, Option<u16>),
-    /// Ports of this machine whose connections stay as they are.
+    /// Inbound ports excluded from redirection.
     pub without_inbound_ports: Vec<String>,
-    /// Ports to which connections stay as they are.
+    /// Outbound ports excluded from redirection.
     pub without_outbound_ports: Vec<String>,
-    /// Addresses to which connections stay as they are.
+    /// Outbound CIDRs excluded from redirection.
     pub without_outbound_cidrs: Vec<String>,
-    /// Users whose connections stay as they are.
+    /// User IDs excluded from redirection.
     pub without_uids: Vec<String>,
 }
 
-/// The chains, under the names that the reference gives them.
+/// Chain names, the same as Consul's.
 const CHAINS: [&str; 5] = [
     "CONSUL_PROXY_INBOUND",
     "CONSUL_PROXY_IN_REDIRECT",
@@ -34,7 +34,7 @@ const CHAINS: [&str; 5] = [
 ];
 
 impl Rules {
-    /// The rules of the chains, in their order.
+    /// Returns the rules of our chains, in order.
     fn own(&self) -> Vec<String> {
         let mut rules = vec![format!("CONSUL_PROXY_REDIRECT -p tcp -j REDIRECT --to-port {}", self.outbound)];
         if let Some(server) = self.dns_server() {
@@ -70,7 +70,7 @@ impl Rules {
         }
     }
 
-    /// The ways into the chains: chain of the system, protocol, chain of ours. Names are asked for before anything else.
+    /// Returns the jumps into our chains as (built-in chain, protocol, our chain). DNS comes first.
     fn entries(&self) -> Vec<(&'static str, &'static str, &'static str)> {
         let dns = self.dns_server().map(|_| ["udp --dport 53", "tcp --dport 53"]);
         let dns = dns.into_iter().flatten().map(|protocol| ("OUTPUT", protocol, "CONSUL_DNS_REDIRECT"));
@@ -78,8 +78,8 @@ impl Rules {
         dns.chain([("OUTPUT", "tcp", "CONSUL_PROXY_OUTPUT")]).chain(inbound).collect()
     }
 
-    /// What `iptables-restore` gets, when `there` are the rules so far. Chains of ours are emptied by being named, and ways into them
-    /// are made anew.
+    /// Returns the input for `iptables-restore`, given the `existing` rules. Declaring our chains
+    /// flushes them, and the jumps into them are recreated.
     fn text(&self, there: &str) -> String {
         let leads_to_us = |rule: &&str| {
             let (from, to) = (rule.split(' ').nth(1), rule.rsplit(' ').next());
@@ -96,17 +96,17 @@ impl Rules {
         lines.join("\n") + "\nCOMMIT\n"
     }
 
-    /// Puts the rules into force, in a network namespace if one is named.
+    /// Applies the rules, in the given network namespace if any.
     ///
     /// # Errors
-    /// What iptables says; nothing has changed then.
+    /// Returns the error from iptables. No rules are changed in that case.
     pub fn apply(&self, namespace: Option<&str>) -> Result<(), String> {
         let there = run(namespace, &["iptables", "-w", "-t", "nat", "-S"], "")?;
         run(namespace, &["iptables-restore", "-w", "--noflush"], &self.text(&there)).map(drop)
     }
 }
 
-/// Runs a program to its end and returns what it printed.
+/// Runs a program to completion and returns its output.
 fn run(namespace: Option<&str>, program: &[&str], input: &str) -> Result<String, String> {
     let enter = namespace.map(|path| format!("--net={path}"));
     let before = enter.iter().flat_map(|flag| ["nsenter", flag.as_str()]);

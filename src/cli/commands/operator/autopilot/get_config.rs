@@ -6,7 +6,7 @@ use crate::flags::{Api, Server};
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_types::operator::AutopilotConfig;
 
-/// The command.
+/// The `operator autopilot get-config` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "autopilot", "get-config"],
     "Display the current Autopilot configuration",
@@ -15,7 +15,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   Prints the autopilot configuration.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]

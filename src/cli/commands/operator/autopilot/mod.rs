@@ -6,15 +6,15 @@ pub mod state;
 
 use crate::Command;
 
-/// Path of the configuration.
+/// API path of the Autopilot configuration.
 const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 
-/// The group.
+/// The `operator autopilot` command group.
 pub static COMMAND: Command = Command::group(
     &["operator", "autopilot"],
     "Provides tools for modifying Autopilot configuration",
     "Usage: {program} operator autopilot <subcommand> [options]
 
-  Shows and changes how the leader manages the servers: removal of dead ones,
-  promotion of new ones, what counts as healthy.",
+  Shows and changes the Autopilot settings: dead server cleanup, promotion of
+  new servers, and server health thresholds.",
 );

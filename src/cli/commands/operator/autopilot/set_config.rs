@@ -8,40 +8,40 @@ use tribune_client::{Body, Params};
 use tribune_types::GoDuration;
 use tribune_types::operator::AutopilotConfig;
 
-/// The command.
+/// The `operator autopilot set-config` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "autopilot", "set-config"],
     "Modify the current Autopilot configuration",
     "Usage: {program} operator autopilot set-config [options]
 
-  Changes the autopilot configuration; what is not given stays as it is.",
+  Updates the Autopilot configuration. Omitted settings keep their values.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Whether failed servers are removed when a new one joins; true|false.
     #[arg(long, value_name = "true|false")]
     cleanup_dead_servers: Option<bool>,
-    /// Enterprise, stored only; true|false.
+    /// (Enterprise-only) Stored but has no effect; true|false.
     #[arg(long, value_name = "true|false")]
     disable_upgrade_migration: Option<bool>,
-    /// Longest time without contact to the leader before a server counts as unhealthy, such as 200ms.
+    /// Maximum time without leader contact before a server is unhealthy, such as 200ms.
     #[arg(long, value_name = "200MS")]
     last_contact_threshold: Option<GoDuration>,
-    /// Most log entries that a healthy server may be behind the leader.
+    /// Maximum number of log entries that a healthy server may trail the leader by.
     #[arg(long)]
     max_trailing_logs: Option<u64>,
-    /// Number of voters below which nothing is removed.
+    /// Minimum number of voters; dead servers are not removed below it.
     #[arg(long)]
     min_quorum: Option<u64>,
-    /// Enterprise, stored only.
+    /// (Enterprise-only) Stored but has no effect.
     #[arg(long)]
     redundancy_zone_tag: Option<String>,
-    /// Time that a new server must be healthy before it votes, such as 10s.
+    /// How long a new server must be healthy before it becomes a voter, such as 10s.
     #[arg(long, value_name = "10S")]
     server_stabilization_time: Option<GoDuration>,
-    /// Enterprise, stored only.
+    /// (Enterprise-only) Stored but has no effect.
     #[arg(long)]
     upgrade_version_tag: Option<String>,
     #[command(flatten)]
@@ -74,7 +74,7 @@ impl Run for Flags {
     }
 }
 
-/// Puts a value in the place of another when it was given.
+/// Overwrites `field` if the flag was given.
 fn set<T: Clone>(field: &mut T, given: &Option<T>) {
     if let Some(value) = given {
         field.clone_from(value);

@@ -11,17 +11,17 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use tribune_types::value::null_default;
 
-/// The command.
+/// The `operator autopilot state` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "autopilot", "state"],
     "Display the current Autopilot state",
     "Usage: {program} operator autopilot state [options]
 
-  Prints what autopilot thinks of the cluster: who leads, who votes, how many
-  servers may fail, and the health of each.",
+  Prints Autopilot's view of the cluster: the leader, the voters, the failure
+  tolerance and the health of each server.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Output format: {pretty|json}.

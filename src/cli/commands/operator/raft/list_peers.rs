@@ -7,17 +7,17 @@ use crate::row;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_types::operator::{RaftConfiguration, RaftServer};
 
-/// The command.
+/// The `operator raft list-peers` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "raft", "list-peers"],
     "Display the current Raft peer configuration",
     "Usage: {program} operator raft list-peers [options]
 
-  Prints the servers of the raft configuration, their state and how far they
+  Prints the servers of the Raft configuration, their state and how far they
   are behind the leader.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     #[command(flatten)]
@@ -39,7 +39,7 @@ impl Run for Flags {
     }
 }
 
-/// The servers as rows of a table, its header first.
+/// Returns the table rows, starting with the header.
 pub fn table(servers: &[RaftServer]) -> Vec<Vec<String>> {
     let newest = servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_index);
     let header = row!["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"];

@@ -1,4 +1,4 @@
-//! `operator raft`: the servers that agree on every write (`spec/cli.md` 21.2).
+//! `operator raft`: inspects and changes the Raft configuration (`spec/cli.md` 21.2).
 
 pub mod list_peers;
 pub mod recover;
@@ -8,12 +8,11 @@ pub mod verify;
 
 use crate::Command;
 
-/// The group.
+/// The `operator raft` command group.
 pub static COMMAND: Command = Command::group(
     &["operator", "raft"],
-    "Provides cluster-level tools for Consul operators",
+    "Inspect and modify the Raft configuration",
     "Usage: {program} operator raft <subcommand> [options]
 
-  Shows and changes the raft configuration: which servers vote, which one
-  leads.",
+  Shows and changes the Raft configuration: the set of voters and the leader.",
 );

@@ -8,7 +8,7 @@ use crate::{Command, Context, Exit, OrExit, Run};
 use serde::Deserialize;
 use tribune_client::{Method, Params};
 
-/// The command.
+/// The `operator raft recover` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "raft", "recover"],
     "Recover a cluster that has permanently lost its quorum",

@@ -6,23 +6,23 @@ use crate::names::Known;
 use crate::{Command, Context, Exit, OrExit, Run};
 use tribune_client::{Method, Params};
 
-/// The command.
+/// The `operator raft remove-peer` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "raft", "remove-peer"],
-    "Remove a Consul server from the Raft configuration",
+    "Remove a server from the Raft configuration",
     "Usage: {program} operator raft remove-peer [options]
 
-  Removes a server from the raft configuration. Meant for one that is gone
-  but is still counted; if `members` still shows it, use force-leave instead.",
+  Removes a server from the Raft configuration. Use this for a failed server
+  that is still a Raft peer. If `members` still lists it, use force-leave.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Address of the server, ip:port.
     #[arg(long, value_name = "ip:port", add = Known::PeerAddresses.completer())]
     address: String,
-    /// Node id of the server.
+    /// Node ID of the server.
     #[arg(long, add = Known::PeerIds.completer())]
     id: String,
     #[command(flatten)]

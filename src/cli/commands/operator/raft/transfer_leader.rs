@@ -7,20 +7,20 @@ use crate::{Command, Context, Exit, Run};
 use serde_json::Value;
 use tribune_client::{Error, Method};
 
-/// The command.
+/// The `operator raft transfer-leader` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "raft", "transfer-leader"],
-    "Transfer raft leadership to another node",
+    "Transfer Raft leadership to another node",
     "Usage: {program} operator raft transfer-leader [options]
 
-  Hands leadership to another server, chosen by the leader unless -id says
-  which.",
+  Transfers leadership to the server given with -id, or to one that the leader
+  chooses.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
-    /// Node id of the server that is to lead.
+    /// Node ID of the new leader.
     #[arg(long, value_parser = chosen, add = Known::PeerIds.completer())]
     id: Option<String>,
     #[command(flatten)]
@@ -36,7 +36,7 @@ impl Run for Flags {
             .block_on(client.send(Method::POST, "/v1/operator/raft/transfer-leader", params, None))
             .and_then(|answer| answer.success()?.json::<Value>());
         let failed = |error: &dyn std::fmt::Display| {
-            // The words are the reference's, spelling included.
+            // Matches Consul's message, including the misspelling.
             Exit::error(format!("Error transfering leadership: Failed to transfer leadership {error}"))
         };
         let answer = answer.map_err(|error: Error| failed(&error))?;

@@ -11,7 +11,7 @@ use tribune_types::replicas::{ReplicaReport, ReplicaResult, ReplicaStatus};
 /// Hexadecimal digits of a hash in the table.
 const HASH_DIGITS: usize = 16;
 
-/// The command.
+/// The `operator raft verify` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "raft", "verify"],
     "Check that all servers have the same state",

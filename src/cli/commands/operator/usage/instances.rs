@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use tribune_client::Params;
 use tribune_types::operator::ServiceUsage;
 
-/// The command.
+/// The `operator usage instances` command.
 pub static COMMAND: Command = Command::new::<Flags>(
     &["operator", "usage", "instances"],
     "Display service instance usage information",
@@ -20,7 +20,7 @@ pub static COMMAND: Command = Command::new::<Flags>(
   kind.",
 );
 
-/// Flags and words.
+/// Command-line flags and arguments.
 #[derive(clap::Args)]
 pub struct Flags {
     /// Count in all datacenters.

@@ -1,10 +1,10 @@
-//! `operator usage`: counts of what is registered (`spec/cli.md` 21.3).
+//! `operator usage`: service and node counts (`spec/cli.md` 21.3).
 
 pub mod instances;
 
 use crate::Command;
 
-/// The group.
+/// The `operator usage` command group.
 pub static COMMAND: Command = Command::group(
     &["operator", "usage"],
     "Provides cluster-level usage information",
