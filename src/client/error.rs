@@ -1,4 +1,5 @@
-//! Errors of requests, in the words that scripts match on (`spec/cli.md` 7.2).
+//! Request errors, worded like those of Consul's Go client because scripts match on them
+//! (`spec/cli.md` 7.2).
 
 use super::settings::{Endpoint, Settings, without_port};
 use std::error::Error as StdError;
@@ -11,36 +12,36 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tribune_tls::text::error_text;
 
-/// What servers written in Go answer to a request without TLS.
+/// The response of a Go HTTPS server to a plaintext request.
 const PLAIN_TO_TLS: &str = "Client sent an HTTP request to an HTTPS server.";
 
-/// Where commands are told the address.
+/// Names the flag and variable that set the address, for hints.
 const IN_ADDRESS: &str = "in -http-addr (CONSUL_HTTP_ADDR)";
 
-/// First byte of an alert of TLS.
+/// Content type of a TLS alert record.
 const ALERT: u8 = 21;
 
-/// How long a port may take to show that it speaks TLS.
+/// Time limit for probing whether a port uses TLS.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Why a request gave no answer of use.
+/// A failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// The agent answered with this status and body.
+    /// The agent responded with an unexpected status.
     Status {
         /// HTTP status.
         code: u16,
         /// Body, trimmed.
         body: String,
     },
-    /// No answer: the whole text, with method and URL.
+    /// No response was received. The message includes the method and URL.
     Transport(String),
     /// Anything else, such as a body that does not decode.
     Other(String),
 }
 
 impl Error {
-    /// The status of an answer.
+    /// Returns the HTTP status, if there was a response.
     pub fn status(&self) -> Option<u16> {
         match self {
             Error::Status { code, .. } => Some(*code),
@@ -63,7 +64,7 @@ impl fmt::Display for Error {
 
 impl StdError for Error {}
 
-/// An operating system error in Go's words: `no such file or directory`.
+/// Formats an OS error like Go, for example `no such file or directory`.
 pub fn os_text(error: &std::io::Error) -> String {
     if error.kind() == ErrorKind::TimedOut {
         return "i/o timeout".into();
@@ -71,7 +72,7 @@ pub fn os_text(error: &std::io::Error) -> String {
     tribune_types::error::os_text(error)
 }
 
-/// Why a request got no answer.
+/// Builds the error for a request that got no response.
 pub(super) async fn transport(method: &str, url: &str, settings: &Settings, error: reqwest::Error) -> Error {
     let mut letters = method.chars();
     let first = letters.next().map(|c| c.to_ascii_uppercase()).into_iter();
@@ -85,13 +86,13 @@ pub(super) async fn transport(method: &str, url: &str, settings: &Settings, erro
     Error::Transport(format!("{verb} {url:?}: {why}"))
 }
 
-/// Something has answered, and not in HTTP.
+/// Returns whether the peer responded with something other than HTTP.
 fn is_no_http(error: &reqwest::Error) -> bool {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>()).any(hyper::Error::is_parse)
 }
 
-/// Whether a port answers a request without TLS by an alert.
+/// Returns whether a port responds to plaintext with a TLS alert.
 async fn speaks_tls(authority: &str) -> bool {
     let answer = async {
         let mut stream = TcpStream::connect(with_port(authority, false)).await?;
@@ -163,12 +164,12 @@ fn tls_reason(settings: &Settings, error: &rustls::Error) -> String {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
     let remedy = match error {
         InvalidMessage(_) => return "http: server gave HTTP response to HTTPS client".into(),
-        InvalidCertificate(UnknownIssuer) => "say who vouches for it: -ca-file (CONSUL_CACERT)",
+        InvalidCertificate(UnknownIssuer) => "set the trusted CA with -ca-file (CONSUL_CACERT)",
         InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
-            "say one of its names: -tls-server-name (CONSUL_TLS_SERVER_NAME)"
+            "set the expected name with -tls-server-name (CONSUL_TLS_SERVER_NAME)"
         }
         AlertReceived(CertificateRequired | BadCertificate) if settings.client_cert.is_empty() => {
-            "the agent wants a certificate from its clients: -client-cert and -client-key (CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)"
+            "the agent requires a client certificate: set -client-cert and -client-key (CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)"
         }
         _ => "",
     };

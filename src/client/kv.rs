@@ -1,4 +1,4 @@
-//! Key/value calls and the client's shape of an entry.
+//! The key/value API.
 
 use super::{Body, Client, Method, Params, Path, Result};
 use bytes::Bytes;
@@ -6,74 +6,74 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tribune_types::Blob;
 
-/// An entry in the field order of client libraries (`spec/semantics.md` 21.1).
+/// A KV entry, with the field order of Consul's Go client (`spec/semantics.md` 21.1).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KvPair {
     /// Key.
     pub key: String,
-    /// Raft index of the insert.
+    /// Raft index at creation.
     pub create_index: u64,
     /// Raft index of the last change.
     pub modify_index: u64,
-    /// Acquisitions so far.
+    /// Number of times the lock has been acquired.
     pub lock_index: u64,
     /// Opaque number.
     pub flags: u64,
     /// Value.
     pub value: Blob,
-    /// Holder of the lock.
+    /// The session that holds the lock.
     pub session: String,
 }
 
 impl Client {
-    /// One entry, none when the key is missing.
+    /// Reads an entry, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_get(&self, key: &str, params: Params) -> Result<Option<KvPair>> {
         Ok(self.kv_get_indexed(key, params).await?.1)
     }
 
-    /// One entry, none when the key is missing, and the index of the answer.
+    /// Like [`Client::kv_get`], but also returns the response's index.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_get_indexed(&self, key: &str, params: Params) -> Result<(u64, Option<KvPair>)> {
         let (index, pairs) = self.kv_read::<Vec<KvPair>>(key, params).await?;
         Ok((index, pairs.and_then(|pairs| pairs.into_iter().next())))
     }
 
-    /// All entries below a prefix.
+    /// Lists all entries under a prefix.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_list(&self, prefix: &str, params: Params) -> Result<Vec<KvPair>> {
         Ok(self.kv_list_indexed(prefix, params).await?.1)
     }
 
-    /// All entries below a prefix, and the index of the answer.
+    /// Like [`Client::kv_list`], but also returns the response's index.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_list_indexed(&self, prefix: &str, params: Params) -> Result<(u64, Vec<KvPair>)> {
         let (index, pairs) = self.kv_read::<Vec<KvPair>>(prefix, params.with("recurse", "")).await?;
         Ok((index, pairs.unwrap_or_default()))
     }
 
-    /// Keys below a prefix, folded at the separator unless it is empty.
+    /// Lists the keys under a prefix, up to `separator` unless it is empty.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_keys(&self, prefix: &str, separator: &str, params: Params) -> Result<Vec<String>> {
         let params = params.with_if(!separator.is_empty(), "separator", separator);
         Ok(self.kv_keys_indexed(prefix, params).await?.1)
     }
 
-    /// Keys below a prefix, and the index of the answer.
+    /// Lists the keys under a prefix and returns them with the response's index.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_keys_indexed(&self, prefix: &str, params: Params) -> Result<(u64, Vec<String>)> {
         let (index, keys) = self.kv_read::<Vec<String>>(prefix, params.with("keys", "")).await?;
         Ok((index, keys.unwrap_or_default()))
@@ -89,10 +89,10 @@ impl Client {
         response.success()?.json().map(|found| (index, Some(found)))
     }
 
-    /// Writes a value; false when a condition among the parameters does not hold.
+    /// Writes a value. Returns false if a check-and-set or lock condition in `params` fails.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_put(&self, key: &str, value: impl Into<Bytes>, params: Params) -> Result<bool> {
         if in_body_alone(key) && params.0.keys().all(|name| name == "flags") {
             let flags = params.0.get("flags").and_then(|values| values.first()?.parse::<u64>().ok()).unwrap_or(0);
@@ -103,10 +103,11 @@ impl Client {
         Ok(contains_true(&body))
     }
 
-    /// Deletes a key or, with `recurse` among the parameters, a prefix; false when a condition does not hold.
+    /// Deletes a key, or a prefix if `params` has `recurse`. Returns false if a check-and-set
+    /// fails.
     ///
     /// # Errors
-    /// No answer or an unexpected status.
+    /// Returns an error if the request fails or has an unexpected status.
     pub async fn kv_delete(&self, key: &str, params: Params) -> Result<bool> {
         if in_body_alone(key) && params.0.keys().all(|name| name == "recurse") {
             let verb = if params.0.is_empty() { "delete" } else { "delete-tree" };
@@ -117,14 +118,15 @@ impl Client {
         Ok(contains_true(&response.body))
     }
 
-    /// One operation in the body of a transaction.
+    /// Runs a single KV operation as a transaction.
     async fn kv_operation(&self, operation: Value) -> Result<bool> {
         let body = Body::json(&json!([{ "KV": operation }]));
         self.put("/v1/txn", Params::new(), Some(body)).await.map(|_| true)
     }
 }
 
-/// True for keys that no path can hold: they mean another place there, or agents may refuse their letters in it.
+/// Returns true for keys that cannot be sent in a URL path: `.` and `..` get normalized, and agents
+/// may reject some characters.
 fn in_body_alone(key: &str) -> bool {
     let is_odd = |letter: char| letter.is_control() || !(letter.is_ascii() || letter.is_alphanumeric());
     matches!(key, "." | "..") || key.contains(is_odd)

@@ -1,6 +1,9 @@
-//! The HTTP API client that the commands use: addresses, tokens, TLS options from flags and environment, typed calls.
+//! Client for the HTTP API of a Tribune or Consul agent.
 //!
-//! It knows the API and nothing of the command line; the agent uses it too, to watch itself ([`watch`]).
+//! [`Settings`] resolves the address, ACL token and TLS options from flags and the environment, and
+//! [`Client`] sends requests built from a [`Path`] and [`Params`]. The modules [`acl`], [`kv`],
+//! [`session`], [`lock`] and [`watch`] add typed calls on top. The crate does not depend on the
+//! CLI; the agent also uses it to run its configured watches.
 
 pub mod acl;
 pub mod aws;
@@ -30,10 +33,10 @@ pub use reqwest::Method;
 /// Result of a request.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Redirects that a read follows.
+/// Maximum number of redirects that a GET follows.
 const REDIRECTS: usize = 5;
 
-/// Characters that a query keeps, as Go's `url.Values.Encode` does (a blank becomes `+`).
+/// Characters to escape in a query, matching Go's `url.Values.Encode`. A space becomes `+`.
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
 
 /// Query parameters, sorted by name as they are sent.
@@ -41,19 +44,19 @@ const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.'
 pub struct Params(BTreeMap<String, Vec<String>>);
 
 impl Params {
-    /// No parameters.
+    /// Creates an empty set of parameters.
     pub fn new() -> Params {
         Params::default()
     }
 
-    /// With one more value.
+    /// Adds a value.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl ToString) -> Params {
         self.0.entry(name.to_string()).or_default().push(value.to_string());
         self
     }
 
-    /// With one more value when `condition` holds.
+    /// Adds a value if `condition` is true.
     #[must_use]
     pub fn with_if(self, condition: bool, name: &str, value: impl ToString) -> Params {
         if condition { self.with(name, value) } else { self }
@@ -66,7 +69,7 @@ impl Params {
     }
 }
 
-/// An answer, whatever its status.
+/// A fully read response with any status.
 #[derive(Clone, derive_more::Debug)]
 pub struct Response {
     /// HTTP status.
@@ -85,15 +88,15 @@ impl Response {
     /// Decodes the body.
     ///
     /// # Errors
-    /// The body is not JSON of this shape.
+    /// Returns an error if the body is not valid JSON for `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_slice(&self.body).map_err(|error| Error::Other(error.to_string()))
     }
 
-    /// The answer if its status is 200.
+    /// Returns the response if its status is 200.
     ///
     /// # Errors
-    /// [`Error::Status`] otherwise.
+    /// Returns [`Error::Status`] for any other status.
     pub fn success(self) -> Result<Response> {
         if self.status == 200 {
             return Ok(self);
@@ -113,10 +116,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Prepares connections; none is opened yet.
+    /// Creates a client without opening a connection.
     ///
     /// # Errors
-    /// The text of the client-creation error (`spec/cli.md` 4.7).
+    /// Returns an error if the TLS settings are invalid (`spec/cli.md` 4.7).
     pub fn new(settings: Settings) -> Result<Client, String> {
         let https = matches!(settings.endpoint, Endpoint::Tcp { https: true, .. });
         let builder = reqwest::Client::builder().tls_backend_preconfigured(tls::config(&settings, https)?);
@@ -145,16 +148,18 @@ impl Client {
         Ok(Client { http, settings, base, shown, host })
     }
 
-    /// The settings that the client was made of.
+    /// Returns the client's settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Sends a request and returns the answer with its body still to be read. Reads follow redirects within the host.
+    /// Sends a request and returns the response with its body unread. GET requests follow redirects
+    /// to the same host.
     ///
     /// # Errors
-    /// [`Error::Transport`] when there is no answer; a path that holds no name where one is needed; a redirected write, for
-    /// what it would do elsewhere nobody has asked for.
+    /// Returns [`Error::Transport`] if there is no response. Also fails if the path contains an
+    /// invalid name, or if a write is redirected, since repeating it at another URL could have
+    /// unintended effects.
     pub async fn open(
         &self,
         method: Method,
@@ -205,10 +210,10 @@ impl Client {
         Err(Error::Transport(format!("Get {shown:?}: stopped after {REDIRECTS} redirects")))
     }
 
-    /// Sends a request and reads the whole answer, whatever its status.
+    /// Sends a request and reads the whole response, regardless of its status.
     ///
     /// # Errors
-    /// [`Error::Transport`] when there is no answer.
+    /// Returns [`Error::Transport`] if there is no response.
     pub async fn send(
         &self,
         method: Method,
@@ -224,18 +229,18 @@ impl Client {
         Ok(Response { status, index, headers, body })
     }
 
-    /// GET of JSON.
+    /// Sends a GET request and decodes the JSON response.
     ///
     /// # Errors
-    /// No answer, a status other than 200, or a body of another shape.
+    /// Returns an error if the request fails, the status is not 200, or the body does not decode.
     pub async fn get<T: DeserializeOwned>(&self, path: impl Into<Path>, params: Params) -> Result<T> {
         self.send(Method::GET, path, params, None).await?.success()?.json()
     }
 
-    /// PUT; returns the body.
+    /// Sends a PUT request and returns the response body.
     ///
     /// # Errors
-    /// No answer or a status other than 200.
+    /// Returns an error if the request fails or the status is not 200.
     pub async fn put(&self, path: impl Into<Path>, params: Params, body: Option<Body>) -> Result<Bytes> {
         Ok(self.send(Method::PUT, path, params, body).await?.success()?.body)
     }
@@ -261,7 +266,7 @@ impl Client {
     }
 }
 
-/// Where an answer sends us instead.
+/// Returns the target of a redirect response.
 fn redirection(response: &reqwest::Response) -> Option<reqwest::Url> {
     let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
     response.url().join(location.to_str().ok()?).ok()
@@ -273,7 +278,7 @@ fn go_json(value: &serde_json::Value) -> String {
     [("<", "\\u003c"), (">", "\\u003e"), ("&", "\\u0026")].iter().fold(text, |text, (from, to)| text.replace(from, to))
 }
 
-/// An HTTP client for other servers than an agent, with the TLS of this room.
+/// Creates an HTTP client for servers other than the agent, using this crate's TLS setup.
 fn plain_http(skip_verify: bool, timeout: std::time::Duration) -> Result<reqwest::Client, String> {
     let settings = Settings { insecure: skip_verify, ..Settings::for_address("")? };
     let builder = reqwest::Client::builder().tls_backend_preconfigured(tls::config(&settings, true)?);
@@ -285,7 +290,7 @@ fn base64_text(bytes: &[u8]) -> String {
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
 
-/// Proxies are never asked for this machine.
+/// Returns whether the host is loopback, for which HTTP proxies are bypassed.
 fn is_local(authority: &str) -> bool {
     let host = settings::without_port(authority);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
@@ -299,18 +304,18 @@ pub struct Body {
 }
 
 impl Body {
-    /// JSON.
+    /// Creates a JSON body.
     pub fn json(value: &impl serde::Serialize) -> Body {
         let text = serde_json::to_vec(value).expect("requests are made of plain structs");
         Body { content_type: "application/json", data: text.into() }
     }
 
-    /// Raw bytes.
+    /// Creates a body of raw bytes.
     pub fn bytes(data: impl Into<Bytes>) -> Body {
         Body { content_type: "application/octet-stream", data: data.into().into() }
     }
 
-    /// A file, streamed.
+    /// Creates a body that streams a file.
     pub fn file(file: std::fs::File) -> Body {
         let stream = tokio_util::io::ReaderStream::new(tokio::fs::File::from_std(file));
         Body { content_type: "application/octet-stream", data: reqwest::Body::wrap_stream(stream) }
@@ -336,7 +341,7 @@ mod tests {
             client.get::<serde_json::Value>(Path::from("/v1/kv").key("a b"), Params::new().with("keys", "")).await;
         let expected =
             format!("Get \"http://{address}/v1/kv/a%20b?keys=\": dial tcp {address}: connect: connection refused");
-        assert_eq!(error.expect_err("nobody listens").to_string(), expected);
+        assert_eq!(error.expect_err("the port is closed").to_string(), expected);
     }
 
     #[tokio::test]

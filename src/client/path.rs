@@ -1,13 +1,14 @@
-//! Paths of requests: the words of the API, and names that stay names whatever they hold.
+//! Request paths, with escaping that keeps user-supplied names from changing the path's structure.
 
 use super::{Error, Result};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use tribune_types::PATH_SEGMENT;
 
-/// What a key keeps besides, as Go's `EscapedPath` does.
+/// Characters to escape in a key, matching Go's `EscapedPath`.
 const KEY: &AsciiSet = &PATH_SEGMENT.remove(b',').remove(b'/').remove(b';');
 
-/// A path. Only fixed words become one by themselves; whatever a user typed is added by [`Path::part`] or [`Path::key`].
+/// A request path. Only static strings convert directly; user input is added with [`Path::part`] or
+/// [`Path::key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Path {
     text: String,
@@ -21,12 +22,12 @@ impl From<&'static str> for Path {
 }
 
 impl Path {
-    /// With a name as its next part. An empty one would ask for all there are, and dots for what is above: no request is sent
-    /// with them.
+    /// Appends `name` as one escaped segment. An empty name would select everything and `.` or `..`
+    /// would traverse the path, so these make the path invalid.
     #[must_use]
     pub fn part(mut self, name: &str) -> Path {
         match name {
-            "" => self.fault = Some("A name is needed here, and it is empty".to_owned()),
+            "" => self.fault = Some("The name must not be empty".to_owned()),
             "." | ".." => self.fault = Some(format!("{name:?} cannot be a name in a URL")),
             _ => {}
         }
@@ -35,8 +36,8 @@ impl Path {
         self
     }
 
-    /// With a key or the beginning of keys. Its slashes are those of the path, unless somebody on the way would tidy them up:
-    /// then all of it is one part.
+    /// Appends a key or key prefix. Its slashes become path separators, unless URL normalization
+    /// would change the key, in which case it is escaped as one segment.
     #[must_use]
     pub fn key(self, key: &str) -> Path {
         let whole = key.strip_suffix('/').unwrap_or(key);
@@ -46,17 +47,17 @@ impl Path {
         Path { text: format!("{}/{}", self.text, utf8_percent_encode(key, KEY)), ..self }
     }
 
-    /// With fixed words behind a name.
+    /// Appends a static suffix.
     #[must_use]
     pub fn then(mut self, words: &'static str) -> Path {
         self.text.push_str(words);
         self
     }
 
-    /// The path as it is sent.
+    /// Returns the encoded path.
     ///
     /// # Errors
-    /// It has a name that no path can hold.
+    /// Returns an error if an invalid name was appended.
     pub fn encoded(self) -> Result<String> {
         self.fault.map_or(Ok(self.text), |fault| Err(Error::Other(fault)))
     }
@@ -66,7 +67,7 @@ impl Path {
 mod tests {
     use super::*;
 
-    /// What a server gets to see of a path.
+    /// Returns the path that a server receives after URL normalization.
     fn sent(path: Path) -> String {
         let url = format!("http://h{}", path.encoded().expect("a path"));
         reqwest::Url::parse(&url).expect("a URL").path().to_owned()

@@ -1,4 +1,4 @@
-//! Sessions that live as long as their owner: created, renewed in the background, destroyed at the end.
+//! Sessions that are renewed in the background for as long as their handle lives.
 
 use super::{Body, Client, Params, Path, Result};
 use serde::Deserialize;
@@ -8,38 +8,39 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tribune_types::GoDuration;
 
-/// Pause after a renewal that failed.
+/// Delay after a failed renewal.
 const RENEW_RETRY: Duration = Duration::from_secs(1);
-/// Longest wait for the answer to a renewal: a frozen agent takes requests and never answers.
+/// Timeout of a renewal request. A frozen agent accepts requests but never responds.
 const RENEW_PATIENCE: Duration = Duration::from_secs(3);
-/// Longest sleep between two looks at the clock, which may jump when the machine wakes up.
+/// Maximum sleep between clock checks, since the clock jumps when the machine resumes from suspend.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Time since the machine started, its sleep included: the servers do not sleep with it.
+/// Returns the time since boot, including suspend, because the servers keep running meanwhile.
 fn now() -> Duration {
     nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME).map(Duration::from).unwrap_or_default()
 }
 
-/// What a new session is like.
+/// Options for a new session.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
-    /// Name for humans.
+    /// Human-readable name.
     pub name: String,
-    /// Time to live, also the measure of renewals.
+    /// Time to live, which also sets the default renewal interval.
     pub ttl: Duration,
-    /// Held keys are deleted with the session, not released.
+    /// Delete held keys when the session ends, instead of releasing them.
     pub delete: bool,
-    /// Another node than the agent's, and then without any checks.
+    /// Node to create the session on instead of the agent's. Such a session has no checks.
     pub node: Option<String>,
 }
 
-/// A session of ours. Renewing ends when it is dropped; [`Session::end`] also destroys it.
+/// A session owned by this process. Dropping it stops renewal; [`Session::end`] also destroys it.
 #[derive(Debug)]
 pub struct Session {
     client: Client,
     id: String,
     renewal: JoinHandle<()>,
-    /// Until when it surely lives, by [`now`]: its time to live from the moment at which the last confirmed renewal was sent.
+    /// Earliest possible expiry on the [`now`] clock: the send time of the last confirmed renewal
+    /// plus the TTL.
     good_until: watch::Receiver<Duration>,
 }
 
@@ -58,10 +59,10 @@ struct Renewed {
 }
 
 impl Session {
-    /// Creates a session and begins to renew it every `every`, or every half of its time to live.
+    /// Creates a session and renews it at interval `every`, which defaults to half the TTL.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn create(client: &Client, wanted: &Wanted, every: Option<Duration>) -> Result<Session> {
         let behavior = if wanted.delete { "delete" } else { "release" };
         let ttl = GoDuration::from(wanted.ttl).to_string();
@@ -78,27 +79,27 @@ impl Session {
         Ok(Session { client: client.clone(), id, renewal, good_until })
     }
 
-    /// Its id.
+    /// Returns the session ID.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Time for which it surely lives, whatever becomes of the agent.
+    /// Returns how long the session is guaranteed to live, even if the agent fails.
     pub fn left(&self) -> Duration {
         self.good_until.borrow().saturating_sub(now())
     }
 
-    /// Returns when no more than `rest` of that time is left.
+    /// Completes when the guaranteed lifetime drops to `rest`.
     pub async fn ending(&self, rest: Duration) {
         while let Some(more) = self.left().checked_sub(rest).filter(|more| !more.is_zero()) {
             tokio::time::sleep(more.min(LOOK)).await;
         }
     }
 
-    /// Stops renewing and destroys it.
+    /// Stops renewal and destroys the session.
     ///
     /// # Errors
-    /// No answer or a refusal; the session then ends with its time to live.
+    /// Returns an error if the request fails. The session then expires with its TTL.
     pub async fn end(self) -> Result<()> {
         self.renewal.abort();
         let path = Path::from("/v1/session/destroy").part(&self.id);

@@ -1,9 +1,10 @@
-//! Where the agent is and who asks: flags over environment over defaults (`spec/cli.md` 4).
+//! Client settings. Flags take precedence over the environment, then defaults apply (`spec/cli.md`
+//! 4).
 
 use std::path::PathBuf;
 use tribune_types::secret::hidden;
 
-/// What flags say; absent and empty values leave the choice to the environment.
+/// Settings from flags. Absent or empty values fall back to the environment.
 #[derive(Clone, derive_more::Debug, Default)]
 pub struct Overrides {
     /// `-http-addr`.
@@ -31,26 +32,26 @@ pub struct Overrides {
     pub partition: Option<String>,
 }
 
-/// How to reach the agent's sockets.
+/// The address of the agent's HTTP API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Endpoint {
     /// `host:port`, with a scheme and a path prefix (empty or `/x`).
     Tcp {
-        /// TLS.
+        /// Whether to use TLS.
         https: bool,
         /// `host:port`.
         authority: String,
-        /// Put before every API path.
+        /// Prefix of every API path.
         prefix: String,
     },
     /// A unix socket.
     Unix(PathBuf),
 }
 
-/// Everything a [`crate::Client`] needs to know.
+/// The resolved settings of a [`crate::Client`].
 #[derive(Clone, derive_more::Debug)]
 pub struct Settings {
-    /// Where.
+    /// The agent's address.
     pub endpoint: Endpoint,
     /// ACL secret; empty sends none.
     #[debug("{}", hidden(token))]
@@ -76,12 +77,12 @@ pub struct Settings {
     pub namespace: String,
     /// `?partition` of every request.
     pub partition: String,
-    /// Variables that could not be read: name and reason.
+    /// Warnings about environment variables that could not be parsed.
     pub warnings: Vec<String>,
 }
 
 impl Endpoint {
-    /// The host without its port; `localhost` for a socket.
+    /// Returns the host without its port, or `localhost` for a Unix socket.
     pub fn host(&self) -> String {
         match self {
             Endpoint::Tcp { authority, .. } => match authority.rsplit_once(':') {
@@ -94,19 +95,21 @@ impl Endpoint {
 }
 
 impl Settings {
-    /// Settings for one address, nothing else; the form that the agent uses to watch itself.
+    /// Returns default settings for an address, ignoring the environment. The agent uses this for
+    /// its own watches.
     ///
     /// # Errors
-    /// The address has an unknown scheme.
+    /// Returns an error if the address has an unknown scheme.
     pub fn for_address(address: &str) -> Result<Settings, String> {
         let overrides = Overrides { http_addr: Some(address.to_string()), ..Overrides::default() };
         Settings::resolve(overrides, &|_| None)
     }
 
-    /// Puts flags over the environment over the defaults.
+    /// Resolves settings from flags, the environment and defaults, in that order.
     ///
     /// # Errors
-    /// The text of the client-creation error (`spec/cli.md` 7.1): an unknown scheme or an unreadable token file.
+    /// Returns an error if the scheme is unknown or the token file is unreadable (`spec/cli.md`
+    /// 7.1).
     pub fn resolve(flags: Overrides, env: &dyn Fn(&str) -> Option<String>) -> Result<Settings, String> {
         let set = |value: Option<String>| value.filter(|text| !text.is_empty());
         let var = |name: &str| set(env(name));
@@ -147,7 +150,8 @@ impl Settings {
     }
 }
 
-/// The first source that yields a secret; files count with their content.
+/// Returns the first non-empty token from `-token-file`, `-token`, `CONSUL_HTTP_TOKEN_FILE` and
+/// `CONSUL_HTTP_TOKEN`.
 fn token(
     flag_file: Option<String>,
     flag: Option<String>,
@@ -172,7 +176,7 @@ fn read_token(path: &str) -> Result<String, String> {
     Ok(text.trim().to_string())
 }
 
-/// `spec/cli.md` 4.5.
+/// Parses an agent address (`spec/cli.md` 4.5).
 fn parse_address(address: &str, https: bool) -> Result<Endpoint, String> {
     let (scheme, rest) = match address.split_once("://") {
         Some((scheme, rest)) => (Some(scheme), rest),
@@ -204,7 +208,7 @@ fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// The host of `host:port`, brackets of IPv6 removed.
+/// Returns the host of `host:port`, without IPv6 brackets.
 pub(super) fn without_port(authority: &str) -> String {
     if let Some(rest) = authority.strip_prefix('[') {
         return rest.split(']').next().unwrap_or(rest).to_string();

@@ -1,4 +1,4 @@
-//! TLS of the HTTP client: CA files, client certificates, verification switched off on request.
+//! The HTTP client's TLS configuration: CA files, client certificates and optional verification.
 
 use super::{Settings, os_text};
 use rustls::sign::SingleCertAndKey;
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use tribune_tls::verify::Lenient;
 use tribune_tls::{Identity, pem, provider};
 
-/// Builds the TLS configuration; `https` says whether the system's roots are needed.
+/// Builds the TLS configuration. System roots are loaded only if `https` is set.
 ///
 /// # Errors
-/// The text of the client-creation error (`spec/cli.md` 4.7).
+/// Returns an error if a CA, certificate or key file cannot be loaded (`spec/cli.md` 4.7).
 pub(super) fn config(settings: &Settings, https: bool) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

@@ -10,17 +10,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Refers to an object by id, or by its name when the id is empty.
+/// Identifies an object by ID or by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum By<'a> {
-    /// By id.
+    /// By ID.
     Id(&'a str),
     /// By name.
     Name(&'a str),
 }
 
 impl Client {
-    /// An object, none when the agent answers 404.
+    /// Fetches an object, or `None` on 404.
     async fn maybe<T: DeserializeOwned>(&self, path: impl Into<Path>) -> Result<Option<T>> {
         let response = self.send(Method::GET, path, Params::new(), None).await?;
         if response.status == 404 {
@@ -29,7 +29,7 @@ impl Client {
         response.success()?.json().map(Some)
     }
 
-    /// Sends an object and reads the one that became of it.
+    /// Sends a request and decodes the object in the response.
     async fn exchange<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -39,7 +39,7 @@ impl Client {
         self.send(method, path, Params::new(), body).await?.success()?.json()
     }
 
-    /// Creates or updates: the path of an update ends with the id.
+    /// Creates an object if `id` is empty, and updates it otherwise.
     async fn store<T: Serialize + DeserializeOwned>(
         &self,
         collection: &'static str,
@@ -60,43 +60,43 @@ impl Client {
         self.send(Method::DELETE, path, Params::new(), None).await?.success().map(drop)
     }
 
-    /// Creates the first management token; `secret` empty lets the server choose.
+    /// Creates the initial management token. If `secret` is empty, the server generates one.
     ///
     /// # Errors
-    /// No answer or a refusal, as for all calls here.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_bootstrap(&self, secret: &str) -> Result<Token> {
         let body = (!secret.is_empty()).then(|| Body::json(&json!({ "BootstrapSecret": secret })));
         self.exchange(Method::PUT, "/v1/acl/bootstrap", body).await
     }
 
-    /// One token.
+    /// Reads a token.
     ///
     /// # Errors
-    /// An unknown accessor is a refusal with 403.
+    /// Returns an error if the request fails. An unknown accessor ID gives status 403.
     pub async fn acl_token(&self, accessor: &str) -> Result<Token> {
         self.get(Path::from("/v1/acl/token").part(accessor), Params::new()).await
     }
 
-    /// One token with the policies and roles that it leads to.
+    /// Reads a token with all its policies and roles expanded.
     ///
     /// # Errors
-    /// As [`Client::acl_token`].
+    /// Fails in the same cases as [`Client::acl_token`].
     pub async fn acl_token_expanded(&self, accessor: &str) -> Result<ExpandedToken> {
         self.get(Path::from("/v1/acl/token").part(accessor), Params::new().with("expanded", true)).await
     }
 
-    /// The token that the client sends.
+    /// Reads the client's own token.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_token_self(&self) -> Result<Token> {
         self.get("/v1/acl/token/self", Params::new()).await
     }
 
-    /// All tokens.
+    /// Lists all tokens.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_tokens(&self) -> Result<Vec<TokenEntry>> {
         self.list("/v1/acl/tokens", Params::new()).await
     }
@@ -104,7 +104,7 @@ impl Client {
     /// Creates a token.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_token_create(&self, token: &Token) -> Result<Token> {
         self.store("/v1/acl/token", "", token).await
     }
@@ -112,15 +112,15 @@ impl Client {
     /// Replaces a token.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_token_update(&self, token: &Token) -> Result<Token> {
         self.store("/v1/acl/token", &token.accessor_id, token).await
     }
 
-    /// Copies a token; an empty description is that of the original.
+    /// Clones a token. An empty description inherits the original's.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_token_clone(&self, accessor: &str, description: &str) -> Result<Token> {
         let body = Body::json(&json!({ "Description": description }));
         self.exchange(Method::PUT, Path::from("/v1/acl/token").part(accessor).then("/clone"), Some(body)).await
@@ -129,15 +129,16 @@ impl Client {
     /// Deletes a token.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_token_delete(&self, accessor: &str) -> Result<()> {
         self.remove(Path::from("/v1/acl/token").part(accessor)).await
     }
 
-    /// One policy; by name none when there is none, by id that is a refusal.
+    /// Reads a policy. A missing policy gives `None` when read by name, and an error when read by
+    /// ID.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_policy(&self, by: By<'_>) -> Result<Option<Policy>> {
         match by {
             By::Id(id) => self.get(Path::from("/v1/acl/policy").part(id), Params::new()).await.map(Some),
@@ -145,18 +146,18 @@ impl Client {
         }
     }
 
-    /// All policies, without their rules.
+    /// Lists all policies, without their rules.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_policies(&self) -> Result<Vec<PolicyEntry>> {
         self.list("/v1/acl/policies", Params::new()).await
     }
 
-    /// Creates a policy, or replaces the one with its id.
+    /// Creates a policy, or replaces the one with the same ID.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_policy_set(&self, policy: &Policy) -> Result<Policy> {
         self.store("/v1/acl/policy", &policy.id, policy).await
     }
@@ -164,15 +165,15 @@ impl Client {
     /// Deletes a policy.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_policy_delete(&self, id: &str) -> Result<()> {
         self.remove(Path::from("/v1/acl/policy").part(id)).await
     }
 
-    /// One role, none when there is none.
+    /// Reads a role, or `None` if it does not exist.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_role(&self, by: By<'_>) -> Result<Option<Role>> {
         match by {
             By::Id(id) => self.maybe(Path::from("/v1/acl/role").part(id)).await,
@@ -180,18 +181,18 @@ impl Client {
         }
     }
 
-    /// All roles.
+    /// Lists all roles.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_roles(&self) -> Result<Vec<Role>> {
         self.list("/v1/acl/roles", Params::new()).await
     }
 
-    /// Creates a role, or replaces the one with its id.
+    /// Creates a role, or replaces the one with the same ID.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_role_set(&self, role: &Role) -> Result<Role> {
         self.store("/v1/acl/role", &role.id, role).await
     }
@@ -199,23 +200,23 @@ impl Client {
     /// Deletes a role.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_role_delete(&self, id: &str) -> Result<()> {
         self.remove(Path::from("/v1/acl/role").part(id)).await
     }
 
-    /// One auth method, none when there is none.
+    /// Reads an auth method, or `None` if it does not exist.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_auth_method(&self, name: &str) -> Result<Option<AuthMethod>> {
         self.maybe(Path::from("/v1/acl/auth-method").part(name)).await
     }
 
-    /// All auth methods, without their configuration.
+    /// Lists all auth methods, without their configuration.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_auth_methods(&self) -> Result<Vec<AuthMethodEntry>> {
         self.list("/v1/acl/auth-methods", Params::new()).await
     }
@@ -223,7 +224,7 @@ impl Client {
     /// Creates an auth method.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_auth_method_create(&self, method: &AuthMethod) -> Result<AuthMethod> {
         self.store("/v1/acl/auth-method", "", method).await
     }
@@ -231,7 +232,7 @@ impl Client {
     /// Replaces an auth method.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_auth_method_update(&self, method: &AuthMethod) -> Result<AuthMethod> {
         self.store("/v1/acl/auth-method", &method.name, method).await
     }
@@ -239,32 +240,32 @@ impl Client {
     /// Deletes an auth method, its binding rules and its tokens.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_auth_method_delete(&self, name: &str) -> Result<()> {
         self.remove(Path::from("/v1/acl/auth-method").part(name)).await
     }
 
-    /// One binding rule, none when there is none.
+    /// Reads a binding rule, or `None` if it does not exist.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_binding_rule(&self, id: &str) -> Result<Option<BindingRule>> {
         self.maybe(Path::from("/v1/acl/binding-rule").part(id)).await
     }
 
-    /// The binding rules of an auth method, or all with an empty name.
+    /// Lists the binding rules of an auth method, or all rules if `method` is empty.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_binding_rules(&self, method: &str) -> Result<Vec<BindingRule>> {
         let params = Params::new().with_if(!method.is_empty(), "authmethod", method);
         self.list("/v1/acl/binding-rules", params).await
     }
 
-    /// Creates a binding rule, or replaces the one with its id.
+    /// Creates a binding rule, or replaces the one with the same ID.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_binding_rule_set(&self, rule: &BindingRule) -> Result<BindingRule> {
         self.store("/v1/acl/binding-rule", &rule.id, rule).await
     }
@@ -272,31 +273,31 @@ impl Client {
     /// Deletes a binding rule.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_binding_rule_delete(&self, id: &str) -> Result<()> {
         self.remove(Path::from("/v1/acl/binding-rule").part(id)).await
     }
 
-    /// All templated policies by name.
+    /// Lists all templated policies, keyed by name.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_templates(&self) -> Result<std::collections::BTreeMap<String, Template>> {
         self.get("/v1/acl/templated-policies", Params::new()).await
     }
 
-    /// One templated policy, none when there is none.
+    /// Reads a templated policy, or `None` if it does not exist.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_template(&self, name: &str) -> Result<Option<Template>> {
         self.maybe(Path::from("/v1/acl/templated-policy/name").part(name)).await
     }
 
-    /// The policy that a templated policy stands for.
+    /// Renders a templated policy into a policy.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_template_preview(&self, policy: &TemplatedPolicy) -> Result<Policy> {
         let variables = policy.template_variables.clone().unwrap_or_default();
         let path = Path::from("/v1/acl/templated-policy/preview").part(&policy.template_name);
@@ -306,7 +307,7 @@ impl Client {
     /// Exchanges the credential of an auth method for a token.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_login(
         &self,
         method: &str,
@@ -320,18 +321,19 @@ impl Client {
         self.exchange(Method::POST, "/v1/acl/login", Some(Body::json(&body))).await
     }
 
-    /// Destroys the client's own token, which a login made.
+    /// Destroys the client's own token, which must have been created by a login.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn acl_logout(&self) -> Result<()> {
         self.send(Method::POST, "/v1/acl/logout", Params::new(), None).await?.success().map(drop)
     }
 
-    /// Gives the agent a token; several names stand for one use, the first that the agent knows is taken.
+    /// Sets an agent token. `names` are aliases for one token type; the first that the agent
+    /// recognizes is used.
     ///
     /// # Errors
-    /// No answer or a refusal.
+    /// Returns an error if the request fails or is rejected.
     pub async fn agent_set_token(&self, names: &[&str], secret: &str) -> Result<()> {
         let mut last = Error::Other("no name to try".into());
         for name in names {

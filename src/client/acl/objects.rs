@@ -1,5 +1,5 @@
-//! ACL objects in the field order of client libraries, which is also the order in which commands print them. Those of
-//! [`tribune_types::acl`] that have it are used as they are.
+//! ACL objects with the field order of Consul's Go client, which is the order in which the CLI
+//! prints them. Types from [`tribune_types::acl`] that already match are re-exported.
 
 pub use tribune_types::acl::{
     AclLink as Link, AclPolicyListStub as PolicyEntry, AuthMethod, AuthMethodListStub as AuthMethodEntry, NodeIdentity,
@@ -12,7 +12,7 @@ use tribune_types::GoDuration;
 use tribune_types::secret::hidden;
 use tribune_types::value::{is_zero, null_default};
 
-/// The time before all times, sent where a field is left to the server.
+/// Go's zero time, sent for fields that the server fills in.
 pub const NO_TIME: &str = "0001-01-01T00:00:00Z";
 
 fn no_time() -> String {
@@ -28,13 +28,13 @@ pub struct Variables {
     pub name: String,
 }
 
-/// A use of a policy template.
+/// A policy template applied with variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TemplatedPolicy {
-    /// Template.
+    /// Name of the template.
     pub template_name: String,
-    /// What it is filled with.
+    /// Values of the template's variables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template_variables: Option<Variables>,
     /// Datacenters in which it is valid; empty means all.
@@ -46,18 +46,18 @@ pub struct TemplatedPolicy {
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Token {
-    /// Raft index of the insert.
+    /// Raft index at creation.
     pub create_index: u64,
     /// Raft index of the last change.
     pub modify_index: u64,
-    /// Public handle.
+    /// Public identifier.
     #[serde(rename = "AccessorID")]
     pub accessor_id: String,
-    /// The credential.
+    /// The secret that authenticates requests.
     #[serde(rename = "SecretID")]
     #[debug("{}", hidden(secret_id))]
     pub secret_id: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
@@ -74,18 +74,18 @@ pub struct Token {
     /// Templated policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub templated_policies: Vec<TemplatedPolicy>,
-    /// Valid in its datacenter only.
+    /// Whether the token is valid only in its own datacenter.
     pub local: bool,
-    /// Auth method of the login that made it.
+    /// The auth method that issued the token.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
-    /// Time to live, of a new token.
+    /// Time to live, set when creating a token.
     #[serde(rename = "ExpirationTTL", skip_serializing_if = "is_zero")]
     pub expiration_ttl: GoDuration,
-    /// End of its validity.
+    /// Expiration time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<String>,
-    /// When it was made.
+    /// Creation time.
     #[serde(default = "no_time")]
     pub create_time: String,
     /// Hash of the content.
@@ -96,7 +96,7 @@ pub struct Token {
 /// A token in a list. The fields are those of [`Token`].
 pub type TokenEntry = Token;
 
-/// A token with what it leads to.
+/// A token with its policies and roles expanded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExpandedToken {
@@ -104,19 +104,19 @@ pub struct ExpandedToken {
     pub expanded_policies: Option<Vec<Policy>>,
     /// All roles.
     pub expanded_roles: Option<Vec<Role>>,
-    /// Always empty here.
+    /// Always empty, since Tribune has no namespaces.
     #[serde(rename = "NamespaceDefaultPolicyIDs")]
     pub namespace_default_policy_ids: Option<Vec<String>>,
-    /// Always empty here.
+    /// Always empty, since Tribune has no namespaces.
     #[serde(rename = "NamespaceDefaultRoleIDs")]
     pub namespace_default_role_ids: Option<Vec<String>>,
-    /// What holds where no rule matches.
+    /// The agent's `default_policy`, which applies when no rule matches.
     #[serde(rename = "AgentACLDefaultPolicy")]
     pub agent_acl_default_policy: String,
-    /// What holds when tokens cannot be read.
+    /// The agent's `down_policy`, which applies when tokens cannot be resolved.
     #[serde(rename = "AgentACLDownPolicy")]
     pub agent_acl_down_policy: String,
-    /// The agent that said so.
+    /// The agent that resolved the token.
     pub resolved_by_agent: String,
     /// The token itself.
     #[serde(flatten)]
@@ -127,12 +127,12 @@ pub struct ExpandedToken {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Policy {
-    /// Id.
+    /// Unique ID.
     #[serde(rename = "ID")]
     pub id: String,
     /// Name.
     pub name: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Rules, HCL or JSON.
     pub rules: String,
@@ -140,7 +140,7 @@ pub struct Policy {
     pub datacenters: Option<Vec<String>>,
     /// Hash of the content.
     pub hash: Blob,
-    /// Raft index of the insert.
+    /// Raft index at creation.
     pub create_index: u64,
     /// Raft index of the last change.
     pub modify_index: u64,
@@ -150,12 +150,12 @@ pub struct Policy {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Role {
-    /// Id.
+    /// Unique ID.
     #[serde(rename = "ID")]
     pub id: String,
     /// Name.
     pub name: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
@@ -171,20 +171,20 @@ pub struct Role {
     pub templated_policies: Vec<TemplatedPolicy>,
     /// Hash of the content.
     pub hash: Blob,
-    /// Raft index of the insert.
+    /// Raft index at creation.
     pub create_index: u64,
     /// Raft index of the last change.
     pub modify_index: u64,
 }
 
-/// What a login gets when its identity matches.
+/// A rule that grants privileges to logins whose identity matches a selector.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BindingRule {
-    /// Id.
+    /// Unique ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Auth method.
     pub auth_method: String,
@@ -197,7 +197,7 @@ pub struct BindingRule {
     /// Variables of a templated policy, with `${...}`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_vars: Option<Variables>,
-    /// Raft index of the insert.
+    /// Raft index at creation.
     pub create_index: u64,
     /// Raft index of the last change.
     pub modify_index: u64,
@@ -213,7 +213,7 @@ pub struct Template {
     pub schema: String,
     /// The rules with their placeholders.
     pub template: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
 }
 

@@ -1,4 +1,4 @@
-//! The token: one or two signed requests.
+//! Builds the `aws-iam` bearer token, which contains one or two signed AWS requests.
 
 use super::sign::Request;
 use super::{Credentials, Sts};
@@ -10,35 +10,36 @@ use std::collections::BTreeMap;
 
 /// Header that names the server for which the request is signed.
 const SERVER_ID: &str = "X-Consul-IAM-ServerID";
-/// Begin of the headers that carry the request for the IAM entity.
+/// Prefix of the headers that carry the request for the IAM entity.
 const ENTITY: &str = "X-Consul-IAM-GetEntity";
-/// The one request that the auth method needs.
+/// Body of the `sts:GetCallerIdentity` request.
 pub(super) const CALLER_IDENTITY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
-/// What goes into a bearer token.
+/// The inputs of an `aws-iam` bearer token.
 #[derive(Clone, Debug)]
 pub struct Login {
-    /// Who signs.
+    /// Credentials that sign the requests.
     pub credentials: Credentials,
-    /// Where the server shall ask who that is.
+    /// The STS endpoint that the server sends the request to.
     pub sts: Sts,
-    /// Value of the header that the auth method demands; empty when it demands none.
+    /// Value of the server ID header, or empty if the auth method does not require it.
     pub server_id: String,
     /// Also sign a request for the role or user behind the credentials.
     pub include_entity: bool,
 }
 
 impl Login {
-    /// The bearer token.
+    /// Builds the bearer token.
     ///
     /// # Errors
-    /// With the entity: what AWS answers.
+    /// With `include_entity`, returns an error if the caller's identity cannot be fetched from STS
+    /// or is not a role or user.
     pub async fn bearer(&self) -> Result<String, String> {
         let now = Utc::now();
         let mut request = self.request(self.sts.url().clone(), CALLER_IDENTITY.to_owned());
         if self.include_entity {
             let arn = self.sts.caller(&self.credentials).await;
-            let arn = arn.map_err(|error| format!("asking for the caller's identity: {error}"))?;
+            let arn = arn.map_err(|error| format!("failed to get the caller identity: {error}"))?;
             self.add_entity(&mut request.headers, &arn, now)?;
         }
         let headers = request.sign(&self.credentials, self.sts.signing_region(), "sts", now);
@@ -52,7 +53,7 @@ impl Login {
         Ok(token.to_string())
     }
 
-    /// A request for one server alone.
+    /// Builds a request that carries the server ID header, if set.
     fn request(&self, url: reqwest::Url, body: String) -> Request {
         let mut request = Request::new(url, body);
         if !self.server_id.is_empty() {
@@ -61,7 +62,7 @@ impl Login {
         request
     }
 
-    /// Signs a request for the role or user of an ARN; it travels in headers.
+    /// Signs a request for the role or user of an ARN and embeds it in `headers`.
     fn add_entity(&self, headers: &mut BTreeMap<String, String>, arn: &str, now: DateTime<Utc>) -> Result<(), String> {
         let (url, region) = self.sts.iam()?;
         let request = self.request(url, entity_request(arn)?);
@@ -74,12 +75,12 @@ impl Login {
     }
 }
 
-/// Headers as Go writes them: every name has a list.
+/// Encodes headers like Go's `http.Header`, with a list of values per name.
 fn lists(headers: &BTreeMap<String, String>) -> Value {
     headers.iter().map(|(name, value)| (name.clone(), json!([value]))).collect::<serde_json::Map<_, _>>().into()
 }
 
-/// The query that reads the role or user of an ARN.
+/// Returns the IAM query that reads the role or user of an ARN.
 fn entity_request(arn: &str) -> Result<String, String> {
     let unknown = || format!("the credentials belong to {arn:?}, which is neither a role nor a user");
     let resource = arn.splitn(6, ':').nth(5).ok_or_else(unknown)?;

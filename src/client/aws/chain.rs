@@ -1,5 +1,5 @@
-//! Where the credentials of a caller can be, in the order of AWS's own tools. The first place that has something decides:
-//! when it fails, no other identity is taken instead.
+//! The AWS credential provider chain, in the same order as the AWS SDKs. The first configured
+//! provider wins. If it fails, the chain does not fall back to another identity.
 
 use super::super::os_text;
 use super::container::Container;
@@ -11,10 +11,10 @@ use chrono::Utc;
 use std::future::Future;
 use std::pin::Pin;
 
-/// Most profiles that lead to another.
+/// Maximum length of a `source_profile` chain.
 const DEPTH: usize = 5;
 
-/// The places.
+/// The AWS credential provider chain.
 pub struct Chain<'a> {
     env: &'a dyn Fn(&str) -> Option<String>,
     files: Files,
@@ -23,7 +23,7 @@ pub struct Chain<'a> {
 type Found<T> = Result<Option<T>, String>;
 
 impl<'a> Chain<'a> {
-    /// The places that this environment names.
+    /// Creates the chain for the given environment.
     pub fn new(env: &'a dyn Fn(&str) -> Option<String>) -> Chain<'a> {
         Chain { env, files: Files::read(&|name| set(env, name)) }
     }
@@ -44,15 +44,16 @@ impl<'a> Chain<'a> {
         self.files.profile(&self.profile_name()).unwrap_or_default()
     }
 
-    /// The region of the environment or profile.
+    /// Returns the region from the environment or the profile.
     pub fn region(&self) -> Option<String> {
         self.first(["AWS_REGION", "AWS_DEFAULT_REGION"]).or_else(|| self.profile().get("region"))
     }
 
-    /// The credentials.
+    /// Resolves the credentials.
     ///
     /// # Errors
-    /// A place that is named does not give them, or no place is named; the text tells what was looked at.
+    /// Returns an error if a configured provider fails, or if none is configured. The message then
+    /// lists the providers that were checked.
     pub async fn credentials(&self, sts: &Sts) -> Result<Credentials, String> {
         if let Some(found) = self.of_environment() {
             return Ok(found);
@@ -111,7 +112,7 @@ impl<'a> Chain<'a> {
         }
     }
 
-    /// What a profile gives; nothing if it says nothing of credentials.
+    /// Resolves a profile's credentials by name. Returns `None` if it configures none.
     fn by_profile<'f>(
         &'f self,
         sts: &'f Sts,
@@ -122,9 +123,10 @@ impl<'a> Chain<'a> {
             let of_profile = |error: String| format!("AWS credentials of profile {name:?}: {error}");
             match self.files.profile(name) {
                 Some(profile) => self.of_profile(sts, name, &profile, depth).await.map_err(of_profile),
-                // A name that was given and is not there is a mistake: nobody wants another identity then.
+                // An explicitly named profile must exist; falling back would use the wrong
+                // identity.
                 None if depth > 0 || self.first(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).is_some() => {
-                    Err(of_profile(format!("there is none in {}", self.files.described())))
+                    Err(of_profile(format!("not found in {}", self.files.described())))
                 }
                 None => Ok(None),
             }
@@ -132,12 +134,12 @@ impl<'a> Chain<'a> {
     }
 
     async fn of_profile(&self, sts: &Sts, name: &str, profile: &Profile, depth: usize) -> Found<Credentials> {
-        let missing = |what: &str| format!("it has no {what}");
+        let missing = |what: &str| format!("missing {what}");
         let arn = profile.get("role_arn");
         let named_source = profile.get("source_profile").filter(|_| arn.is_some());
         let source = match (named_source, profile.keys(), profile.get("credential_source")) {
             (Some(source), Some(keys), _) if source == name => keys,
-            (Some(_), ..) if depth >= DEPTH => return Err(format!("more than {DEPTH} profiles lead to each other")),
+            (Some(_), ..) if depth >= DEPTH => return Err(format!("source_profile chain is longer than {DEPTH}")),
             (Some(source), ..) if source == name => return Err(missing("keys")),
             (Some(source), ..) => match self.by_profile(sts, &source, depth + 1).await? {
                 Some(found) => found,
@@ -146,11 +148,11 @@ impl<'a> Chain<'a> {
             (None, Some(keys), _) => return Ok(Some(keys)),
             (None, None, Some(source)) => match source.as_str() {
                 "Environment" => self.of_environment().ok_or("there are no keys in the environment")?,
-                "EcsContainer" => self.of_container().await?.ok_or("no variable names the service of the container")?,
+                "EcsContainer" => self.of_container().await?.ok_or("no container credentials endpoint is set")?,
                 "Ec2InstanceMetadata" => self.of_instance(profile).await?.ok_or("AWS_EC2_METADATA_DISABLED is set")?,
                 _ => {
                     return Err(
-                        "credential_source is none of Environment, EcsContainer, Ec2InstanceMetadata".to_owned()
+                        "credential_source must be one of Environment, EcsContainer, Ec2InstanceMetadata".to_owned()
                     );
                 }
             },
@@ -161,7 +163,7 @@ impl<'a> Chain<'a> {
                 }
                 if ["sso_session", "sso_account_id", "sso_start_url"].iter().any(|key| profile.get(key).is_some()) {
                     return Err(
-                        "it signs in with IAM Identity Center (SSO), which is not supported; credential_process can \
+                        "the profile uses IAM Identity Center (SSO), which is not supported; credential_process can \
                                 run `aws configure export-credentials`"
                             .to_owned(),
                     );
@@ -177,7 +179,7 @@ impl<'a> Chain<'a> {
         };
         let Some(arn) = arn else { return Ok(Some(source)) };
         if profile.get("mfa_serial").is_some() {
-            return Err("its role wants a code of an MFA device, which cannot be given here".to_owned());
+            return Err("the role requires MFA, which is not supported".to_owned());
         }
         let role = Role {
             seconds: profile.get("duration_seconds"),
@@ -191,13 +193,13 @@ fn set(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
     env(name).filter(|value| !value.is_empty())
 }
 
-/// A role; its session is named after the time when nobody names it.
+/// Describes a role to assume. The session name defaults to one based on the current time.
 fn role(arn: String, session: Option<String>, external_id: Option<String>) -> Role {
     let session = session.unwrap_or_else(|| format!("tribune-{}", Utc::now().timestamp_millis()));
     Role { arn, session, external_id, seconds: None }
 }
 
-/// The role's credentials for the token in a file.
+/// Assumes a role with the web identity token in `file`.
 async fn by_token(sts: &Sts, role: &Role, file: &str) -> Result<Credentials, String> {
     let failed = |error: String| format!("AWS credentials of the web identity: {error}");
     let token = std::fs::read_to_string(file).map_err(|error| failed(format!("open {file}: {}", os_text(&error))))?;
@@ -265,7 +267,8 @@ credential_process = exit 7
     /// Variables with their values.
     type Environment = Vec<(&'static str, String)>;
 
-    /// A service that gives every kind of credentials; the access key tells which. A role's names whoever took it.
+    /// Starts a mock of all credential endpoints. The access key identifies the provider, and for a
+    /// role, the identity that assumed it.
     fn service() -> reqwest::Url {
         serve(|asked| {
             let form: Vec<&str> = asked.body.split('&').collect();
@@ -294,7 +297,7 @@ credential_process = exit 7
 
     #[tokio::test]
     async fn the_first_place_that_is_named_decides() {
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("temporary directory");
         let path = |name: &str| home.path().join(name).display().to_string();
         std::fs::write(path("token"), "t0ken\n").expect("written");
         std::fs::write(path("config"), CONFIG.replace("TOKEN", &path("token"))).expect("written");
@@ -339,20 +342,20 @@ credential_process = exit 7
             (places(&[&profile("instance"), &instance]), Ok("r-by-INSTANCE")),
             (places(&[&profile("process"), &containers]), Ok("PROC")),
             (places(&[&profile("fails"), &containers]), Err(of("fails") + "credential_process: exit status 7")),
-            (places(&[&profile("hollow")]), Err(of("hollow") + "it has no keys")),
-            (places(&[&profile("mfa")]), Err(of("mfa") + "its role wants a code of an MFA device, which cannot be given here")),
+            (places(&[&profile("hollow")]), Err(of("hollow") + "missing keys")),
+            (places(&[&profile("mfa")]), Err(of("mfa") + "the role requires MFA, which is not supported")),
             (places(&[&profile("environment")]), Err(of("environment") + "there are no keys in the environment")),
             (
                 places(&[&profile("elsewhere")]),
-                Err(of("elsewhere") + "credential_source is none of Environment, EcsContainer, Ec2InstanceMetadata"),
+                Err(of("elsewhere") + "credential_source must be one of Environment, EcsContainer, Ec2InstanceMetadata"),
             ),
             (
                 places(&[&profile("gone"), &containers]),
-                Err(of("gone") + &format!("there is none in {config}, {none}")),
+                Err(of("gone") + &format!("not found in {config}, {none}")),
             ),
             (
                 places(&[&profile("lost")]),
-                Err(of("lost") + &of("nowhere") + &format!("there is none in {config}, {none}")),
+                Err(of("lost") + &of("nowhere") + &format!("not found in {config}, {none}")),
             ),
             (
                 places(&[&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://192.0.2.1/")], &instance]),
@@ -375,11 +378,11 @@ credential_process = exit 7
             let found = find(environment).await.map(|found| found.access_key_id);
             assert_eq!(found, expected.clone().map(str::to_owned), "{environment:?}");
         }
-        for (name, part) in [("loop", "more than 5 profiles lead to each other"), ("sso", "which is not supported")] {
+        for (name, part) in [("loop", "source_profile chain is longer than 5"), ("sso", "which is not supported")] {
             let error = find(&places(&[&profile(name)])).await.expect_err(name);
             assert!(error.contains(part), "{error}");
         }
-        let nothing = find(&[]).await.expect_err("nothing is named");
+        let nothing = find(&[]).await.expect_err("no provider is configured");
         assert_eq!(
             nothing,
             format!(

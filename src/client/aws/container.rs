@@ -1,4 +1,4 @@
-//! Credentials of a container (ECS tasks, EKS pods): a service beside it gives them.
+//! The container credential provider, for ECS tasks and EKS pods.
 
 use super::super::os_text;
 use super::{Credentials, Document, fetch};
@@ -6,28 +6,28 @@ use reqwest::Url;
 use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderValue};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Where ECS answers.
+/// Address of the ECS credentials endpoint.
 const ECS: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
-/// Where EKS answers.
+/// Addresses of the EKS Pod Identity endpoint.
 const EKS: (Ipv4Addr, Ipv6Addr) = (Ipv4Addr::new(169, 254, 170, 23), Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23));
 
-/// The variables that say where the service is.
+/// Environment variables that locate the endpoint.
 const RELATIVE: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const FULL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 
-/// The service.
+/// The container credentials endpoint.
 pub(super) struct Container {
     url: Url,
     addresses: Vec<SocketAddr>,
     token: Option<HeaderValue>,
 }
 
-/// Without TLS credentials may only come from this machine and the services of AWS on it.
+/// Returns whether plain HTTP is allowed: only for loopback and the ECS and EKS endpoints.
 fn is_near(ip: IpAddr) -> bool {
     ip.is_loopback() || ip == ECS || ip == EKS.0 || ip == EKS.1
 }
 
-/// The URL of the service, if the environment says that there is one.
+/// Returns the endpoint URL from the environment, if one is set.
 fn url(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Url>, String> {
     let (name, text) = match (variable(RELATIVE), variable(FULL)) {
         (Some(path), _) if path.starts_with('/') => (RELATIVE, format!("http://{ECS}{path}")),
@@ -43,7 +43,7 @@ fn url(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Url>, String>
 }
 
 impl Container {
-    /// The service that the environment names.
+    /// Returns the endpoint that the environment configures, if any.
     pub(super) async fn find(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Container>, String> {
         let Some(url) = url(variable)? else { return Ok(None) };
         let mut addresses = Vec::new();
@@ -62,7 +62,7 @@ impl Container {
         Ok(Some(Container { url, addresses, token: token(variable)? }))
     }
 
-    /// Asks for the credentials.
+    /// Fetches the credentials.
     pub(super) async fn credentials(&self) -> Result<Credentials, String> {
         let http = fetch::near(&self.url, &self.addresses)?;
         let (status, text) = fetch::send_patiently(|| {
@@ -78,13 +78,13 @@ impl Container {
             200 => document?.credentials(),
             _ => {
                 let said = document.ok().and_then(|document| document.credentials().err().filter(|_| !text.is_empty()));
-                Err(format!("the service answered {status}{}", said.map_or(String::new(), |said| format!(" ({said})"))))
+                Err(format!("the endpoint returned {status}{}", said.map_or(String::new(), |said| format!(" ({said})"))))
             }
         }
     }
 }
 
-/// The token that the service wants to see: that of the file, else that of the environment.
+/// Returns the authorization token, from the token file or else from the environment.
 fn token(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<HeaderValue>, String> {
     let (name, text) = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
         Some(file) => {
@@ -97,7 +97,7 @@ fn token(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<HeaderValue
             (name.to_owned(), text)
         }
     };
-    let mut value = HeaderValue::from_str(text.trim_end()).map_err(|_| format!("{name} holds no header value"))?;
+    let mut value = HeaderValue::from_str(text.trim_end()).map_err(|_| format!("{name} is not a valid header value"))?;
     value.set_sensitive(true);
     Ok(Some(value))
 }
@@ -161,11 +161,11 @@ mod tests {
         let cases = [
             ("c", vec![(by_file, path.as_str()), (by_value, "wrong")], Ok("a")),
             ("c", vec![(by_value, "t0ken")], Ok("a")),
-            ("c", vec![], Err("the service answered 403 (Forbidden: who are you)")),
-            ("c", vec![(by_value, "sec\nret")], Err("AWS_CONTAINER_AUTHORIZATION_TOKEN holds no header value")),
+            ("c", vec![], Err("the endpoint returned 403 (Forbidden: who are you)")),
+            ("c", vec![(by_value, "sec\nret")], Err("AWS_CONTAINER_AUTHORIZATION_TOKEN is not a valid header value")),
             ("c", vec![(by_file, "/no/such")], Err("open /no/such: no such file or directory")),
-            ("empty", vec![], Err("the answer has no access key and secret")),
-            ("other", vec![], Err("the service answered 404")),
+            ("empty", vec![], Err("the response has no access key and secret")),
+            ("other", vec![], Err("the endpoint returned 404")),
         ];
         for (path, token, expected) in cases {
             let full = url.join(path).expect("a URL").to_string();

@@ -1,5 +1,5 @@
-//! Requests to services of AWS: no redirects, bounded in time and size. Errors name the host alone, since a path may be a
-//! secret of the container that it was given to.
+//! HTTP requests to AWS endpoints, with time and size limits and no redirects. Errors include only
+//! the host, because the path of a container endpoint can be a secret.
 
 use super::super::{Settings, tls};
 use reqwest::redirect::Policy;
@@ -7,17 +7,17 @@ use reqwest::{Client, RequestBuilder, Url};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Largest answer, bytes.
+/// Maximum response size.
 const LARGEST: usize = 256 << 10;
-/// How long a service beside the caller may take to accept a connection.
+/// Connect timeout for local metadata endpoints.
 const CONNECT: Duration = Duration::from_secs(1);
-/// How long it may take to answer.
+/// Request timeout for local metadata endpoints.
 const NEAR: Duration = Duration::from_secs(5);
-/// How long AWS itself may take.
+/// Request timeout for AWS APIs.
 const FAR: Duration = Duration::from_secs(20);
-/// How often a service beside the caller is asked.
+/// Maximum number of attempts for a local metadata endpoint.
 const TRIES: u32 = 3;
-/// How long the second try waits; the third waits twice as long.
+/// Backoff before the second attempt; doubled for the third.
 const PAUSE: Duration = Duration::from_millis(200);
 
 fn client(url: &Url, tune: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder) -> Result<Client, String> {
@@ -26,13 +26,13 @@ fn client(url: &Url, tune: impl FnOnce(reqwest::ClientBuilder) -> reqwest::Clien
     tune(builder).build().map_err(|error| error.to_string())
 }
 
-/// A client for AWS itself, through the proxy of the environment if there is one.
+/// Creates a client for AWS APIs, which honors the proxy environment variables.
 pub(super) fn far(url: &Url) -> Result<Client, String> {
     client(url, |builder| builder.timeout(FAR))
 }
 
-/// A client for a service of the machine or container, never through a proxy. The host of the URL is only looked for at these
-/// addresses, if there are any.
+/// Creates a client for a local metadata endpoint, which never uses a proxy. If `addresses` is not
+/// empty, the URL's host is pinned to them.
 pub(super) fn near(url: &Url, addresses: &[SocketAddr]) -> Result<Client, String> {
     client(url, |builder| {
         let builder = builder.no_proxy().connect_timeout(CONNECT).timeout(NEAR);
@@ -43,11 +43,11 @@ pub(super) fn near(url: &Url, addresses: &[SocketAddr]) -> Result<Client, String
     })
 }
 
-/// Why there was no answer.
+/// A request that produced no usable response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     text: String,
-    /// There was somebody who took the request.
+    /// Whether a connection was established.
     pub(super) reached: bool,
 }
 
@@ -58,7 +58,7 @@ impl From<Failure> for String {
 }
 
 impl From<reqwest::Error> for Failure {
-    /// With host and innermost cause.
+    /// Describes the error by its host and root cause.
     fn from(error: reqwest::Error) -> Failure {
         let host = error.url().and_then(Url::host_str).unwrap_or_default().to_owned();
         let error = error.without_url();
@@ -67,14 +67,14 @@ impl From<reqwest::Error> for Failure {
             cause = inner;
         }
         let text = match error.is_timeout() {
-            true => format!("{host} does not answer in time"),
+            true => format!("request to {host} timed out"),
             false => format!("{host}: {cause}"),
         };
         Failure { text, reached: !error.is_connect() }
     }
 }
 
-/// Sends a request; gives status and text.
+/// Sends a request and returns the status and body.
 pub(super) async fn send(request: RequestBuilder) -> Result<(u16, String), Failure> {
     let unusable = |text: String| Failure { text, reached: true };
     let mut answer = request.send().await?;
@@ -82,14 +82,14 @@ pub(super) async fn send(request: RequestBuilder) -> Result<(u16, String), Failu
     let mut body = Vec::new();
     while let Some(piece) = answer.chunk().await? {
         if body.len() + piece.len() > LARGEST {
-            return Err(unusable(format!("the answer is larger than {LARGEST} bytes")));
+            return Err(unusable(format!("the response is larger than {LARGEST} bytes")));
         }
         body.extend_from_slice(&piece);
     }
-    String::from_utf8(body).map(|text| (status, text)).map_err(|_| unusable("the answer is not text".to_owned()))
+    String::from_utf8(body).map(|text| (status, text)).map_err(|_| unusable("the response is not valid UTF-8".to_owned()))
 }
 
-/// Sends a request a few times, until somebody takes it and does not answer with an error of the server.
+/// Sends a request, retrying connection failures and 5xx responses with backoff.
 pub(super) async fn send_patiently(make: impl Fn() -> RequestBuilder) -> Result<(u16, String), Failure> {
     let mut tries = 1;
     loop {
@@ -97,7 +97,7 @@ pub(super) async fn send_patiently(make: impl Fn() -> RequestBuilder) -> Result<
             Ok((500.., _)) | Err(Failure { reached: false, .. }) if tries < TRIES => {
                 tokio::time::sleep(PAUSE * tries).await;
             }
-            answered => return answered,
+            result => return result,
         }
         tries += 1;
     }
@@ -121,7 +121,7 @@ mod tests {
                 (status, String::new())
             });
             let http = near(&url, &[]).expect("a client");
-            let (answered, _) = send_patiently(|| http.get(url.clone())).await.expect("an answer");
+            let (answered, _) = send_patiently(|| http.get(url.clone())).await.expect("a response");
             assert_eq!((answered, count.load(Ordering::Relaxed)), (status, asked));
         }
     }
@@ -133,10 +133,10 @@ mod tests {
             Url::parse(&format!("http://{}/secret", listener.local_addr().expect("an address"))).expect("a URL");
         drop(listener);
         let Failure { text, reached } =
-            send(near(&closed, &[]).expect("a client").get(closed)).await.expect_err("nobody there");
+            send(near(&closed, &[]).expect("a client").get(closed)).await.expect_err("the port is closed");
         assert!(text.starts_with("127.0.0.1: ") && !text.contains("secret") && !reached, "{text}");
         let url = serve(|_| (200, "x".repeat(LARGEST + 1)));
         let error = send(near(&url, &[]).expect("a client").get(url)).await.expect_err("too large");
-        assert_eq!(error, Failure { text: format!("the answer is larger than {LARGEST} bytes"), reached: true });
+        assert_eq!(error, Failure { text: format!("the response is larger than {LARGEST} bytes"), reached: true });
     }
 }

@@ -1,25 +1,26 @@
-//! Credentials of the role of an EC2 instance, from its metadata service.
+//! The EC2 instance metadata (IMDS) credential provider.
 
 use super::{Credentials, Document, fetch};
 use reqwest::Url;
 use reqwest::header::{HeaderName, HeaderValue};
 
-/// Header that asks for a session, with its seconds.
+/// Header that requests an IMDSv2 session token, and the token's lifetime in seconds.
 const LIFETIME: (&str, &str) = ("x-aws-ec2-metadata-token-ttl-seconds", "300");
-/// Header that carries the session.
+/// Header that carries the IMDSv2 session token.
 const SESSION: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token");
-/// Where the service keeps the credentials of roles.
+/// Path of the role credentials.
 const ROLES: &str = "latest/meta-data/iam/security-credentials/";
 
-/// The service.
+/// The instance metadata service.
 pub(super) struct Instance {
     base: Url,
-    /// Requests without a session are not tried.
+    /// Do not fall back to IMDSv1.
     sessions_only: bool,
 }
 
 impl Instance {
-    /// The service, unless it is switched off. `setting` gives the value of a variable, else that of a profile's setting.
+    /// Returns the service unless it is disabled. `setting` looks up an environment variable, then
+    /// a profile key.
     pub(super) fn find(setting: &dyn Fn(&str, &str) -> Option<String>) -> Result<Option<Instance>, String> {
         let is_set = |name: &str, key: &str| setting(name, key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         if is_set("AWS_EC2_METADATA_DISABLED", "") {
@@ -29,13 +30,13 @@ impl Instance {
         let usual = match mode.as_deref().map(str::to_ascii_lowercase).as_deref() {
             None | Some("ipv4") => "http://169.254.169.254/",
             Some("ipv6") => "http://[fd00:ec2::254]/",
-            Some(_) => return Err("the mode of its endpoint is neither IPv4 nor IPv6".to_owned()),
+            Some(_) => return Err("the endpoint mode is neither IPv4 nor IPv6".to_owned()),
         };
         let given = setting("AWS_EC2_METADATA_SERVICE_ENDPOINT", "ec2_metadata_service_endpoint");
         let text = given.as_deref().unwrap_or(usual);
-        let mut base = Url::parse(text).map_err(|error| format!("its endpoint {text:?} is not a URL: {error}"))?;
+        let mut base = Url::parse(text).map_err(|error| format!("endpoint {text:?} is not a URL: {error}"))?;
         if !matches!(base.scheme(), "http" | "https") || base.host_str().is_none() {
-            return Err(format!("its endpoint {text:?} is not an http or https URL"));
+            return Err(format!("endpoint {text:?} is not an http or https URL"));
         }
         if !base.path().ends_with('/') {
             base.set_path(&format!("{}/", base.path()));
@@ -43,7 +44,7 @@ impl Instance {
         Ok(Some(Instance { base, sessions_only: is_set("AWS_EC2_METADATA_V1_DISABLED", "ec2_metadata_v1_disabled") }))
     }
 
-    /// Asks for the credentials.
+    /// Fetches the credentials of the instance's role.
     pub(super) async fn credentials(&self) -> Result<Credentials, String> {
         let http = fetch::near(&self.base, &[])?;
         let url = |path: &str| self.base.join(path).map_err(|error| error.to_string());
@@ -51,15 +52,16 @@ impl Instance {
         let asked = fetch::send_patiently(|| http.put(target.clone()).header(LIFETIME.0, LIFETIME.1)).await;
         let session = match asked {
             Ok((200, text)) => {
-                let mut value = HeaderValue::from_str(text.trim()).map_err(|_| "the session is no header value")?;
+                let mut value = HeaderValue::from_str(text.trim()).map_err(|_| "the session token is not a valid header value")?;
                 value.set_sensitive(true);
                 Some(value)
             }
-            // Services without sessions, and those that do not let them go as many hops as a container is away.
+            // Fall back to IMDSv1 if IMDSv2 is unsupported, or if its hop limit excludes the
+            // container.
             Ok((403..=405, _)) if !self.sessions_only => None,
             Err(failure) if failure.reached && !self.sessions_only => None,
             Err(failure) => return Err(failure.into()),
-            Ok((status, _)) => return Err(format!("the request for a session was answered with {status}")),
+            Ok((status, _)) => return Err(format!("the request for a session returned status {status}")),
         };
         let get = async |url: Url| {
             let request = || match &session {
@@ -74,13 +76,13 @@ impl Instance {
         if status != 200 || role.is_empty() {
             return Err(match status {
                 200 | 404 => "the instance has no role".to_owned(),
-                status => format!("the request for the role was answered with {status}"),
+                status => format!("the request for the role returned status {status}"),
             });
         }
-        target.path_segments_mut().map_err(|()| "its endpoint has no paths")?.pop_if_empty().push(role);
+        target.path_segments_mut().map_err(|()| "the endpoint URL cannot have a path")?.pop_if_empty().push(role);
         match get(target).await? {
             (200, text) => Document::parse(&text)?.credentials(),
-            (status, _) => Err(format!("the request for the credentials of role {role:?} was answered with {status}")),
+            (status, _) => Err(format!("the request for the credentials of role {role:?} returned status {status}")),
         }
     }
 }
@@ -108,9 +110,9 @@ mod tests {
             (&[(mode, "IPv6")], Ok(Some("http://[fd00:ec2::254]/"))),
             (&[(mode, "IPv6"), (ENDPOINT, "http://127.0.0.1:7")], Ok(Some("http://127.0.0.1:7/"))),
             (&[(ENDPOINT, "http://127.0.0.1:7/a")], Ok(Some("http://127.0.0.1:7/a/"))),
-            (&[(mode, "x")], Err("the mode of its endpoint is neither IPv4 nor IPv6")),
-            (&[(ENDPOINT, "x")], Err("its endpoint \"x\" is not a URL: relative URL without a base")),
-            (&[(ENDPOINT, "file:///x")], Err("its endpoint \"file:///x\" is not an http or https URL")),
+            (&[(mode, "x")], Err("the endpoint mode is neither IPv4 nor IPv6")),
+            (&[(ENDPOINT, "x")], Err("endpoint \"x\" is not a URL: relative URL without a base")),
+            (&[(ENDPOINT, "file:///x")], Err("endpoint \"file:///x\" is not an http or https URL")),
         ];
         for (environment, expected) in cases {
             let found = find(environment).map(|found| found.map(|found| found.base.to_string()));
@@ -130,20 +132,20 @@ mod tests {
             (200, (200, "my-role\n"), (200, GOOD), "false", Ok("a")),
             (200, (200, "my-role\nother"), (200, GOOD), "true", Ok("a")),
             (404, (200, "my-role"), (200, GOOD), "false", Ok("a")),
-            (404, (200, "my-role"), (200, GOOD), "true", Err("the request for a session was answered with 404")),
+            (404, (200, "my-role"), (200, GOOD), "true", Err("the request for a session returned status 404")),
             (CLOSED, (200, "my-role"), (200, GOOD), "false", Ok("a")),
-            (400, (200, "my-role"), (200, GOOD), "false", Err("the request for a session was answered with 400")),
+            (400, (200, "my-role"), (200, GOOD), "false", Err("the request for a session returned status 400")),
             (200, (404, ""), (200, GOOD), "false", Err("the instance has no role")),
             (200, (200, ""), (200, GOOD), "false", Err("the instance has no role")),
-            (200, (401, ""), (200, GOOD), "false", Err("the request for the role was answered with 401")),
+            (200, (401, ""), (200, GOOD), "false", Err("the request for the role returned status 401")),
             (
                 200,
                 (200, "my-role"),
                 (404, ""),
                 "false",
-                Err("the request for the credentials of role \"my-role\" was answered with 404"),
+                Err("the request for the credentials of role \"my-role\" returned status 404"),
             ),
-            (200, (200, "my-role"), (200, "<html>"), "false", Err("the answer is not a JSON document of credentials")),
+            (200, (200, "my-role"), (200, "<html>"), "false", Err("the response is not a JSON document of credentials")),
             (
                 200,
                 (200, "my-role"),

@@ -1,6 +1,6 @@
-//! The bearer token of the `aws-iam` auth method: a `sts:GetCallerIdentity` request signed with the caller's AWS
-//! credentials, which the server sends on its behalf (`spec/acl-and-tls.md` 10.4), and the places where the credentials of
-//! a caller can be.
+//! The bearer token of the `aws-iam` auth method, and the AWS credential provider chain. The token
+//! is a `sts:GetCallerIdentity` request signed with the caller's AWS credentials, which the server
+//! sends on the caller's behalf (`spec/acl-and-tls.md` 10.4).
 
 mod bearer;
 mod chain;
@@ -33,7 +33,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Both keys, or nothing.
+    /// Returns credentials if both the key ID and the secret are set.
     fn of(id: Option<String>, secret: Option<String>, token: Option<String>) -> Option<Credentials> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         Some(Credentials {
@@ -44,8 +44,8 @@ impl Credentials {
     }
 }
 
-/// Credentials as services and helpers print them. What is wrong with a document is not told in the decoder's words, which
-/// quote values.
+/// The JSON credentials document of metadata endpoints and `credential_process`. Parse errors omit
+/// serde's message, which could quote a secret.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Document {
@@ -62,20 +62,20 @@ struct Document {
 
 impl Document {
     fn parse(text: &str) -> Result<Document, String> {
-        serde_json::from_str(text).map_err(|_| "the answer is not a JSON document of credentials".to_owned())
+        serde_json::from_str(text).map_err(|_| "the response is not a JSON document of credentials".to_owned())
     }
 
-    /// The credentials.
+    /// Returns the credentials, or the error that the document reports.
     fn credentials(self) -> Result<Credentials, String> {
         if let Some(code) = self.code.filter(|code| !code.eq_ignore_ascii_case("success")) {
             return Err(refusal(&code, self.message.as_deref().unwrap_or_default()));
         }
         let found = Credentials::of(self.access_key_id, self.secret_access_key, self.token);
-        found.ok_or_else(|| "the answer has no access key and secret".to_owned())
+        found.ok_or_else(|| "the response has no access key and secret".to_owned())
     }
 }
 
-/// What a service says of a refusal, shortened.
+/// Formats an AWS error code and message, truncated and without control characters.
 fn refusal(code: &str, message: &str) -> String {
     let shown = |text: &str| text.chars().filter(|letter| !letter.is_control()).take(300).collect::<String>();
     if message.is_empty() { shown(code) } else { format!("{}: {}", shown(code), shown(message)) }
@@ -101,14 +101,14 @@ mod tests {
     /// Variables with their values.
     pub(super) type Variables<'a> = [(&'a str, &'a str)];
 
-    /// An environment of these variables.
+    /// Returns a lookup function over these variables.
     pub(super) fn variables(list: &Variables<'_>) -> impl Fn(&str) -> Option<String> {
         let list: Vec<(String, String)> =
             list.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         move |wanted| list.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone())
     }
 
-    /// What a small service is asked.
+    /// A request received by the mock server.
     pub(super) struct Asked {
         pub(super) line: String,
         headers: Vec<String>,
@@ -125,10 +125,10 @@ mod tests {
         }
     }
 
-    /// The status of an answer that is not given: the connection is closed.
+    /// A status that makes the mock server close the connection without responding.
     pub(super) const CLOSED: u16 = 0;
 
-    /// Serves one answer a connection, for as long as the test runs.
+    /// Starts a mock server that handles one request per connection.
     pub(super) fn serve(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> Url {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/", listener.local_addr().expect("an address"));

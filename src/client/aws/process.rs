@@ -1,4 +1,4 @@
-//! Credentials that a program prints (`credential_process` of a profile).
+//! The `credential_process` provider, which runs a program that prints credentials.
 
 use super::super::os_text;
 use super::{Credentials, Document};
@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::process::Command;
 use tribune_process::{self as process, Running};
 
-/// How long the program may take: it may ask a person.
+/// Time limit for the program, which may prompt the user.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Most that it may print, bytes.
+/// Maximum size of the program's output.
 const LARGEST: usize = 64 << 10;
 
-/// Runs the command line in a shell and reads what it prints. What it says on its error output is for the caller.
+/// Runs the command in a shell and parses its stdout. Its stderr goes to the user.
 pub(super) async fn credentials(line: &str) -> Result<Credentials, String> {
     let mut command = Command::new("sh");
     command.arg("-c").arg(line).kill_on_drop(true);
@@ -21,7 +21,7 @@ pub(super) async fn credentials(line: &str) -> Result<Credentials, String> {
     let read = running.finish(|bytes| text.extend_from_slice(&bytes[..bytes.len().min(LARGEST - text.len())]));
     let status = match tokio::time::timeout(PATIENCE, read).await {
         Ok(status) => status.map_err(|error| os_text(&error))?,
-        Err(_) => return Err(format!("it does not end in {} s", PATIENCE.as_secs())),
+        Err(_) => return Err(format!("timed out after {} s", PATIENCE.as_secs())),
     };
     if !status.success() {
         return Err(process::describe(status));
@@ -29,7 +29,7 @@ pub(super) async fn credentials(line: &str) -> Result<Credentials, String> {
     let document = Document::parse(&String::from_utf8_lossy(&text))?;
     match document.version {
         Some(1) => document.credentials(),
-        _ => Err("the answer is not of version 1".to_owned()),
+        _ => Err("the response is not version 1".to_owned()),
     }
 }
 
@@ -44,12 +44,12 @@ mod tests {
         assert_eq!((found.access_key_id.as_str(), found.session_token.as_str()), ("a", "c"));
         let cases = [
             ("exit 3", "exit status 3"),
-            ("echo secret", "the answer is not a JSON document of credentials"),
-            (r#"echo '{"Version":2,"AccessKeyId":"a","SecretAccessKey":"b"}'"#, "the answer is not of version 1"),
-            (r#"echo '{"Version":1,"AccessKeyId":"a"}'"#, "the answer has no access key and secret"),
+            ("echo secret", "the response is not a JSON document of credentials"),
+            (r#"echo '{"Version":2,"AccessKeyId":"a","SecretAccessKey":"b"}'"#, "the response is not version 1"),
+            (r#"echo '{"Version":1,"AccessKeyId":"a"}'"#, "the response has no access key and secret"),
             (
                 r#"echo '{"Version":1,"AccessKeyId":"a","SecretAccessKey":7}'"#,
-                "the answer is not a JSON document of credentials",
+                "the response is not a JSON document of credentials",
             ),
         ];
         for (line, error) in cases {

@@ -1,4 +1,4 @@
-//! The shared files of AWS tools (`~/.aws/config`, `~/.aws/credentials`): profiles with settings.
+//! Reads profiles from the shared AWS files, `~/.aws/config` and `~/.aws/credentials`.
 
 use super::super::os_text;
 use super::Credentials;
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// The settings that make credentials. They count together or not at all.
+/// The settings of static credentials. They are always taken from a single file.
 const KEYS: [&str; 3] = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
 
-/// The texts of both files, the configuration first.
+/// The contents of both files, the config file first.
 #[derive(Default)]
 pub(super) struct Files {
     paths: Vec<PathBuf>,
@@ -22,7 +22,8 @@ pub(super) struct Files {
 pub(super) struct Profile(BTreeMap<String, String>);
 
 impl Files {
-    /// Reads the files that the environment names, those in the home folder otherwise. A file that is not there is empty.
+    /// Reads the files named by the environment, or those in the home directory. A missing file
+    /// counts as empty.
     pub(super) fn read(variable: &dyn Fn(&str) -> Option<String>) -> Files {
         let path = |name: &str, below_home: &str| {
             let home = || variable("HOME").map(|home| PathBuf::from(home).join(below_home));
@@ -41,7 +42,7 @@ impl Files {
         files
     }
 
-    /// What was read, and what could not be.
+    /// Describes the files that were searched, for error messages.
     pub(super) fn described(&self) -> String {
         let list = |items: Vec<String>| items.join(", ");
         let mut text = match self.paths.as_slice() {
@@ -54,14 +55,14 @@ impl Files {
         text
     }
 
-    /// The profile of this name; what the credentials file says of it counts for more.
+    /// Returns the named profile. The credentials file takes precedence over the config file.
     pub(super) fn profile(&self, name: &str) -> Option<Profile> {
         let mut found = None;
         for text in &self.texts {
             let Some(mut section) = section(text, name) else { continue };
             let merged: &mut BTreeMap<_, _> = found.get_or_insert_default();
             let whole = KEYS[..2].iter().all(|key| section.contains_key(*key));
-            // A file that has one of the keys says nothing, one that has both says everything.
+            // Ignore a partial key pair; a complete one replaces any earlier keys.
             let dropped = if whole { &mut *merged } else { &mut section };
             dropped.retain(|key, _| !KEYS.contains(&key.as_str()));
             merged.extend(section);
@@ -71,19 +72,19 @@ impl Files {
 }
 
 impl Profile {
-    /// A setting that is not empty.
+    /// Returns a setting if it is not empty.
     pub(super) fn get(&self, key: &str) -> Option<String> {
         self.0.get(key).filter(|value| !value.is_empty()).cloned()
     }
 
-    /// The keys in it.
+    /// Returns the profile's static credentials.
     pub(super) fn keys(&self) -> Option<Credentials> {
         let [id, secret, token] = KEYS.map(|key| self.get(key));
         Credentials::of(id, secret, token)
     }
 }
 
-/// The settings of `[profile name]`, else those of `[name]`.
+/// Returns the settings of `[profile name]`, or else of `[name]`.
 fn section(text: &str, profile: &str) -> Option<BTreeMap<String, String>> {
     let mut sections: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     let (mut current, mut nested) = (None, false);
@@ -95,7 +96,7 @@ fn section(text: &str, profile: &str) -> Option<BTreeMap<String, String>> {
             sections.entry(name.clone()).or_default();
             (current, nested) = (Some(name), false);
         } else if let (Some((key, value)), Some(name)) = (line.split_once('='), &current) {
-            // What is indented below a setting without a value belongs to that setting.
+            // Indented lines after a key without a value are nested settings; skip them.
             if indented && nested {
                 continue;
             }
@@ -108,7 +109,7 @@ fn section(text: &str, profile: &str) -> Option<BTreeMap<String, String>> {
     of_config.or_else(|| sections.remove(profile))
 }
 
-/// A line without its comment: `#` or `;` at its begin or behind a blank.
+/// Strips a comment, which starts with `#` or `;` at the start of a line or after whitespace.
 fn uncommented(line: &str) -> &str {
     let line = line.trim();
     let begins = line
@@ -159,18 +160,18 @@ mod tests {
 
     #[test]
     fn files_are_where_the_environment_says() {
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("temporary directory");
         let path = |name: &str| home.path().join(name);
-        std::fs::create_dir_all(path(".aws/folder")).expect("a folder");
+        std::fs::create_dir_all(path(".aws/subdir")).expect("a directory");
         std::fs::write(path(".aws/config"), "[default]\nregion = a").expect("written");
         std::fs::write(path("other"), "[default]\nregion = b").expect("written");
         let text = |name: &str| path(name).display().to_string();
-        // AWS_CONFIG_FILE, the region found, the end of what is said of the files
+        // AWS_CONFIG_FILE, expected region, expected suffix of the description
         let cases = [
             (None, Some("a"), "/.aws/config, ".to_owned() + &text(".aws/credentials")),
             (Some("other"), Some("b"), "/other, ".to_owned() + &text(".aws/credentials")),
             (Some("none"), None, "/none, ".to_owned() + &text(".aws/credentials")),
-            (Some(".aws/folder"), None, format!("; cannot be read: {} (is a directory)", text(".aws/folder"))),
+            (Some(".aws/subdir"), None, format!("; cannot be read: {} (is a directory)", text(".aws/subdir"))),
         ];
         for (file, region, described) in cases {
             let files = Files::read(&|name: &str| match name {

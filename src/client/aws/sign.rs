@@ -18,12 +18,12 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// A query without headers of its own.
+    /// Creates a request without extra headers.
     pub(super) fn new(url: Url, body: String) -> Request {
         Request { url, body, headers: BTreeMap::new() }
     }
 
-    /// All headers of the request, signature included.
+    /// Signs the request and returns all its headers.
     pub(super) fn sign(
         &self,
         credentials: &Credentials,
@@ -48,14 +48,14 @@ impl Request {
     }
 }
 
-/// What a signature is valid for.
+/// The credential scope of a signature.
 struct Scope<'a> {
     region: &'a str,
     service: &'a str,
     day: String,
 }
 
-/// The `Authorization` header of AWS Signature Version 4.
+/// Computes the SigV4 `Authorization` header.
 fn authorization(
     credentials: &Credentials,
     scope: &Scope<'_>,

@@ -1,4 +1,4 @@
-//! The Security Token Service: where it is, and the roles that it gives.
+//! Client for the AWS Security Token Service (STS): endpoint selection and role assumption.
 
 use super::super::Params;
 use super::sign::Request;
@@ -8,10 +8,10 @@ use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
 use roxmltree::Document;
 
-/// Version of its API.
+/// STS API version.
 const VERSION: &str = "2011-06-15";
 
-/// A partition of AWS, known by the begin of its regions.
+/// An AWS partition, identified by its region prefix.
 struct Partition {
     regions: &'static str,
     domain: &'static str,
@@ -19,7 +19,7 @@ struct Partition {
     iam_region: &'static str,
 }
 
-/// All partitions; the last one has the regions that no other has.
+/// All partitions. The last one is the default.
 const PARTITIONS: [Partition; 3] = [
     Partition {
         regions: "cn-",
@@ -36,14 +36,14 @@ const PARTITIONS: [Partition; 3] = [
     Partition { regions: "", domain: "amazonaws.com", iam: "https://iam.amazonaws.com/", iam_region: "us-east-1" },
 ];
 
-/// Where the service is.
+/// An STS endpoint.
 #[derive(Clone, Debug)]
 pub struct Sts {
     url: Url,
     region: String,
 }
 
-/// A role to act in.
+/// A role to assume.
 pub(super) struct Role {
     pub(super) arn: String,
     pub(super) session: String,
@@ -52,10 +52,11 @@ pub(super) struct Role {
 }
 
 impl Sts {
-    /// The service at an endpoint, at AWS's own when that is empty; without a region that is the global one.
+    /// Uses `endpoint`, or AWS's endpoint for `region` if it is empty, or the global endpoint if
+    /// both are.
     ///
     /// # Errors
-    /// One of them is malformed.
+    /// Returns an error if the endpoint or region is malformed.
     pub fn new(endpoint: &str, region: &str) -> Result<Sts, String> {
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             return Err(format!("bad AWS region {region:?}"));
@@ -73,7 +74,6 @@ impl Sts {
         }
     }
 
-    /// Its URL.
     pub(super) fn url(&self) -> &Url {
         &self.url
     }
@@ -83,30 +83,30 @@ impl Sts {
         if self.region.is_empty() { "us-east-1" } else { &self.region }
     }
 
-    /// URL and region of IAM beside it.
+    /// Returns the URL and signing region of IAM in the same partition.
     pub(super) fn iam(&self) -> Result<(Url, &'static str), String> {
         let partition = partition(&self.region);
         Url::parse(partition.iam).map(|url| (url, partition.iam_region)).map_err(|error| error.to_string())
     }
 
-    /// ARN of the credentials' owner.
+    /// Returns the ARN of the credentials' owner (`GetCallerIdentity`).
     pub(super) async fn caller(&self, credentials: &Credentials) -> Result<String, String> {
         let answer = self.call(super::bearer::CALLER_IDENTITY.to_owned(), Some(credentials)).await?;
-        within(&answer, "GetCallerIdentityResult", "Arn").ok_or_else(|| "the answer has no ARN".to_owned())
+        within(&answer, "GetCallerIdentityResult", "Arn").ok_or_else(|| "the response has no ARN".to_owned())
     }
 
-    /// Credentials of a role for a token of another system.
+    /// Assumes a role with a web identity token (`AssumeRoleWithWebIdentity`).
     pub(super) async fn role_by_token(&self, role: &Role, token: &str) -> Result<Credentials, String> {
         let form = role.form("AssumeRoleWithWebIdentity").with("WebIdentityToken", token);
         of_answer(&self.call(form.encode(), None).await?)
     }
 
-    /// Credentials of a role for those of somebody who may act in it.
+    /// Assumes a role with existing credentials (`AssumeRole`).
     pub(super) async fn role(&self, role: &Role, credentials: &Credentials) -> Result<Credentials, String> {
         of_answer(&self.call(role.form("AssumeRole").encode(), Some(credentials)).await?)
     }
 
-    /// Sends a query, signed if there are credentials; the answer.
+    /// Sends a query, signed if there are credentials, and returns the response body.
     async fn call(&self, body: String, credentials: Option<&Credentials>) -> Result<String, String> {
         let request = Request::new(self.url.clone(), body);
         let mut call = fetch::far(&self.url)?.post(self.url.clone());
@@ -120,9 +120,9 @@ impl Sts {
         match fetch::send(call.body(request.body)).await? {
             (200, text) => Ok(text),
             (status, text) => {
-                let said = |name: &str| within(&text, "Error", name);
-                let said = said("Code").map(|code| refusal(&code, &said("Message").unwrap_or_default()));
-                Err(format!("STS answered {status}{}", said.map_or(String::new(), |said| format!(" ({said})"))))
+                let field = |name: &str| within(&text, "Error", name);
+                let detail = field("Code").map(|code| refusal(&code, &field("Message").unwrap_or_default()));
+                Err(format!("STS returned {status}{}", detail.map_or(String::new(), |detail| format!(" ({detail})"))))
             }
         }
     }
@@ -145,7 +145,7 @@ impl Role {
     }
 }
 
-/// The text of an element within another one, wherever that is.
+/// Returns the text of the child `name` of the first `outer` element.
 fn within(xml: &str, outer: &str, name: &str) -> Option<String> {
     let document = Document::parse(xml).ok()?;
     let outer = document.descendants().find(|node| node.tag_name().name() == outer)?;
@@ -156,7 +156,7 @@ fn within(xml: &str, outer: &str, name: &str) -> Option<String> {
 fn of_answer(xml: &str) -> Result<Credentials, String> {
     let [id, secret, token] =
         ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| within(xml, "Credentials", name));
-    Credentials::of(id, secret, token).ok_or_else(|| "the answer of STS has no credentials".to_owned())
+    Credentials::of(id, secret, token).ok_or_else(|| "the STS response has no credentials".to_owned())
 }
 
 #[cfg(test)]
@@ -234,8 +234,8 @@ mod tests {
         assert_eq!((good.access_key_id.as_str(), good.secret_access_key.as_str()), ("ASIA", "s&"));
         assert_eq!(sts.role(&role(Some("a b"), Some("900")), &example()).await, Ok(good));
         let refused = sts.role_by_token(&role(None, None), "x").await;
-        assert_eq!(refused, Err("STS answered 400 (InvalidIdentityToken: no)".to_owned()));
+        assert_eq!(refused, Err("STS returned 400 (InvalidIdentityToken: no)".to_owned()));
         let empty = sts.role(&role(None, None), &example()).await;
-        assert_eq!(empty, Err("the answer of STS has no credentials".to_owned()));
+        assert_eq!(empty, Err("the STS response has no credentials".to_owned()));
     }
 }

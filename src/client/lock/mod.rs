@@ -1,5 +1,5 @@
-//! Locks and semaphores over keys, in the form that other client libraries use, so that all can share a key
-//! (`spec/semantics.md` 20).
+//! Distributed locks and semaphores on the KV store. They use the same key format as Consul's
+//! client libraries, so they interoperate (`spec/semantics.md` 20).
 
 mod mutex;
 mod semaphore;
@@ -16,32 +16,33 @@ use tribune_types::GoDuration;
 
 /// Time to live of the session behind a lock.
 const SESSION_TTL: Duration = Duration::from_secs(15);
-/// Time between renewals: short, so that an election of a leader leaves enough of the time to live.
+/// Session renewal interval. It is short so that the TTL outlasts a leader election.
 const RENEWAL: Duration = Duration::from_secs(3);
-/// Longest single wait for a lock to become free.
+/// Maximum wait of one blocking query for the lock.
 const WAIT: Duration = Duration::from_secs(15);
-/// Pause while a lock delay keeps a free lock from being taken.
+/// Retry interval while a lock delay prevents acquiring a free lock.
 const DELAYED: Duration = Duration::from_secs(5);
 
-/// What a lock is made with.
+/// Options of a lock or semaphore.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Name of the session.
     pub session_name: String,
-    /// Give up after this time; none waits for ever.
+    /// How long to try to acquire. `None` waits forever.
     pub patience: Option<Duration>,
-    /// Failed looks at a held lock that are forgiven in a row.
+    /// Number of consecutive monitoring failures to tolerate.
     pub monitor_retries: u32,
-    /// Pause before each of them.
+    /// Delay before each monitoring retry.
     pub monitor_pause: Duration,
-    /// Time that the holder needs to stop: when nobody confirms the lock any more, it counts as lost so much earlier.
+    /// Time that the holder needs to stop. If renewals are not confirmed, the lock counts as lost
+    /// this long before the session can expire.
     pub grace: Duration,
 }
 
-/// Why a lock is not there, or not taken away.
+/// An error from acquiring, releasing or destroying a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Others hold it.
+    /// Another client holds the lock.
     InUse,
     /// Anything else.
     Other(String),
@@ -56,7 +57,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Words in front of an error.
+/// Returns a function that prefixes an error with context.
 fn failed(what: &str) -> impl Fn(Error) -> Failure {
     move |error| Failure::Other(format!("{what}: {error}"))
 }
@@ -64,28 +65,28 @@ fn failed(what: &str) -> impl Fn(Error) -> Failure {
 /// Result of an operation on a lock.
 pub type Result<T> = std::result::Result<T, Failure>;
 
-/// A lock, or a place in a semaphore, while it is held.
+/// A held lock or semaphore slot.
 #[derive(Debug)]
 pub struct Held {
     session: Session,
 }
 
 impl Held {
-    /// Time until which nobody else has it, whatever becomes of the agent.
+    /// Returns how long the lock is guaranteed to be held, even if the agent fails.
     pub fn left(&self) -> Duration {
         self.session.left()
     }
 }
 
-/// What one holder, or a limited number of holders, can have at a time.
+/// The operations common to [`Mutex`] and [`Semaphore`].
 pub trait Exclusion {
-    /// Waits for it and takes it; none when the patience is over.
+    /// Waits for the lock and acquires it. Returns `None` on timeout.
     fn acquire(&self) -> impl Future<Output = Result<Option<Held>>>;
-    /// Returns when it is no longer held.
+    /// Completes when the lock is lost.
     fn lost(&self, held: &Held) -> impl Future<Output = ()>;
-    /// Gives it back.
+    /// Releases the lock.
     fn release(&self, held: Held) -> impl Future<Output = Result<()>>;
-    /// Removes what is stored for it, if nobody has it.
+    /// Deletes the lock's key if it is not held.
     fn destroy(&self) -> impl Future<Output = Result<()>>;
 }
 
@@ -95,17 +96,17 @@ async fn session(client: &Client, options: &Options, delete: bool) -> Result<Ses
     Session::create(client, &wanted, Some(RENEWAL)).await.map_err(failed("failed to create session"))
 }
 
-/// Ends the session of an attempt that did not lead to a held lock.
+/// Returns the held lock, or destroys the session if the attempt did not succeed.
 async fn settle(session: Session, attempt: Result<bool>) -> Result<Option<Held>> {
     if let Ok(true) = attempt {
         return Ok(Some(Held { session }));
     }
-    // Failing to destroy it is no news: it ends with its time to live.
+    // If this fails, the session expires with its TTL.
     let _ = session.end().await;
     attempt.map(|_| None)
 }
 
-/// The time that an attempt has left.
+/// Tracks the time remaining to acquire a lock.
 struct Deadline {
     start: Instant,
     most: Option<Duration>,
@@ -117,7 +118,8 @@ impl Deadline {
         Deadline { start: Instant::now(), most, attempts: 0 }
     }
 
-    /// How long the next wait may take; none when the time is over. The first attempt is always made.
+    /// Returns the next wait time, or `None` once the deadline has passed. The first attempt is
+    /// always made.
     fn next(&mut self) -> Option<Duration> {
         self.attempts += 1;
         let Some(most) = self.most else { return Some(WAIT) };
@@ -127,21 +129,22 @@ impl Deadline {
         most.checked_sub(self.start.elapsed()).filter(|left| !left.is_zero())
     }
 
-    /// Sleeps, but not beyond the end.
+    /// Sleeps for `delay`, but not past the deadline.
     async fn sleep(&self, pause: Duration) {
         let left = self.most.map_or(pause, |most| most.saturating_sub(self.start.elapsed()));
         tokio::time::sleep(pause.min(left)).await;
     }
 }
 
-/// Parameters of a blocking read.
+/// Returns the parameters of a blocking query.
 fn blocking(index: u64, wait: Option<Duration>) -> Params {
     let wait_text = wait.map(|wait| GoDuration(wait.as_millis().max(1) as i64 * 1_000_000).to_string());
     Params::new().with_if(index > 0, "index", index).with_if(wait.is_some(), "wait", wait_text.unwrap_or_default())
 }
 
-/// Returns when what is held is lost: a look says so, looks fail more often in a row than allowed, or nobody has confirmed the
-/// session for so long that others may soon have it. An agent that is frozen answers neither looks nor renewals.
+/// Completes when the lock is lost: a read shows it, too many consecutive reads fail, or the
+/// session is close to expiry without a confirmed renewal. The last case covers a frozen agent,
+/// which responds to neither reads nor renewals.
 async fn monitor<T>(
     options: &Options,
     held: &Held,
@@ -154,7 +157,7 @@ async fn monitor<T>(
     }
 }
 
-/// Looks with consistent blocking reads.
+/// Watches the lock with consistent blocking queries, until it is lost or the retries run out.
 async fn look<T>(
     options: &Options,
     read: impl AsyncFn(Params) -> super::Result<(u64, T)>,

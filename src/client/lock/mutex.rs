@@ -1,4 +1,4 @@
-//! One holder at a time: a key that is acquired with a session.
+//! A distributed mutex: one key, acquired with a session.
 
 use super::{DELAYED, Deadline, Exclusion, Failure, Held, Options, Result, blocking, failed, monitor, session, settle};
 use crate::kv::KvPair;
@@ -20,7 +20,7 @@ fn conflict() -> Failure {
 }
 
 impl Mutex {
-    /// A lock on a key; nothing is asked yet.
+    /// Creates a lock on `key` without sending a request.
     pub fn new(client: Client, key: String, options: Options) -> Mutex {
         Mutex { client, key, options }
     }
@@ -29,7 +29,7 @@ impl Mutex {
         self.client.kv_get_indexed(&self.key, params).await.map_err(failed("failed to read lock"))
     }
 
-    /// Waits until the key is free and takes it; false when the patience is over.
+    /// Waits until the key is free and acquires it. Returns false on timeout.
     async fn take(&self, session: &str) -> Result<bool> {
         let mut patience = Deadline::new(self.options.patience);
         let mut index = 0;
@@ -78,7 +78,7 @@ impl Exclusion for Mutex {
     async fn release(&self, held: Held) -> Result<()> {
         let params = Params::new().with("release", held.session.id()).with("flags", FLAGS);
         let released = self.client.kv_put(&self.key, Vec::new(), params).await;
-        // A session that cannot be destroyed ends with its time to live.
+        // If this fails, the session expires with its TTL.
         let _ = held.session.end().await;
         released.map(drop).map_err(failed("failed to release lock"))
     }

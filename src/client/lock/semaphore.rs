@@ -1,4 +1,5 @@
-//! A limited number of holders: a coordination key under a prefix lists them, and each holds a key of its own.
+//! A distributed semaphore. A coordination key under the prefix lists the holders, and each
+//! contender locks a key of its own.
 
 use super::{Deadline, Exclusion, Failure, Held, Options, Result, blocking, failed, monitor, session, settle};
 use crate::kv::KvPair;
@@ -28,14 +29,14 @@ struct Coordination {
     holders: BTreeMap<String, bool>,
 }
 
-/// The coordination key as it was read; index 0 when it is not there.
+/// The coordination key as read. The index is 0 if it does not exist.
 struct Found {
     coordination: Coordination,
     modify_index: u64,
 }
 
 impl Semaphore {
-    /// A semaphore with room for `limit`; nothing is asked yet.
+    /// Creates a semaphore with `limit` slots without sending a request.
     pub fn new(client: Client, prefix: String, limit: i64, options: Options) -> Semaphore {
         Semaphore { client, prefix, limit, options }
     }
@@ -44,7 +45,8 @@ impl Semaphore {
         format!("{}/{name}", self.prefix.trim_end_matches('/'))
     }
 
-    /// The coordination key among those under the prefix, without holders whose own key is gone or free.
+    /// Finds the coordination key in `pairs` and prunes holders whose contender key is missing or
+    /// released.
     fn find(&self, pairs: &[KvPair]) -> Result<Found> {
         let key = self.key(".lock");
         let pair = pairs.iter().find(|pair| pair.key == key);
@@ -72,14 +74,14 @@ impl Semaphore {
         self.client.kv_list_indexed(&self.prefix, params).await.map_err(failed("failed to read prefix"))
     }
 
-    /// Writes the coordination key if nobody else has since it was read.
+    /// Writes the coordination key with check-and-set.
     async fn swap(&self, found: &Found) -> Result<bool> {
         let value = serde_json::to_vec(&found.coordination).expect("a map of flags is JSON");
         let params = Params::new().with("cas", found.modify_index).with("flags", FLAGS);
         self.client.kv_put(&self.key(".lock"), value, params).await.map_err(failed("failed to update lock"))
     }
 
-    /// Waits until there is room and enters; false when the patience is over.
+    /// Waits for a free slot and takes it. Returns false on timeout.
     async fn enter(&self, session: &str) -> Result<bool> {
         let params = Params::new().with("acquire", session).with("flags", FLAGS);
         let contending = "failed to make contender entry";
@@ -107,7 +109,7 @@ impl Semaphore {
         Ok(false)
     }
 
-    /// Removes a session from the coordination key, and its own key.
+    /// Removes a session from the holders and deletes its contender key.
     async fn exit(&self, session: &str) -> Result<()> {
         let other = |error: Error| Failure::Other(error.to_string());
         loop {
@@ -138,7 +140,7 @@ impl Exclusion for Semaphore {
 
     async fn release(&self, held: Held) -> Result<()> {
         let left = self.exit(held.session.id()).await;
-        // A session that cannot be destroyed ends with its time to live.
+        // If this fails, the session expires with its TTL.
         let _ = held.session.end().await;
         left
     }
@@ -204,7 +206,7 @@ mod tests {
     #[test]
     fn a_key_with_other_flags_is_left_alone() {
         let foreign = KvPair { flags: 0, ..pair("p/.lock", "x", "") };
-        let refusal = semaphore().find(&[foreign]).map(drop).expect_err("refused");
+        let refusal = semaphore().find(&[foreign]).map(drop).expect_err("conflicting flags");
         assert_eq!(refusal.to_string(), "Existing key does not match semaphore use");
     }
 

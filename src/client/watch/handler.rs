@@ -1,4 +1,4 @@
-//! What a watch does with a change: a child process or an HTTP request (`spec/semantics.md` 21.3).
+//! Watch handlers: a child process or an HTTP request per change (`spec/semantics.md` 21.3).
 
 use crate::os_text;
 use serde::Deserialize;
@@ -12,7 +12,7 @@ use tribune_process::{self as process, Running, Tail, script_command};
 use tribune_types::GoDuration;
 use tribune_types::secret::hidden;
 
-/// Bytes of a handler's output that are kept for the log.
+/// Number of trailing bytes of a handler's output that are captured for the log.
 const TAIL: usize = 4096;
 
 /// Where the output of a child goes.
@@ -20,14 +20,14 @@ const TAIL: usize = 4096;
 pub enum Output {
     /// To this process's own stdout and stderr.
     Inherit,
-    /// Its last 4 KiB are kept.
+    /// The last 4 KiB are captured.
     Tail,
 }
 
-/// How a change is told.
+/// The handler that is invoked on each change.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Handler {
-    /// A text for the shell.
+    /// A shell command.
     Shell(String),
     /// A program and its arguments.
     Args(Vec<String>),
@@ -53,10 +53,11 @@ pub struct HttpHandler {
 }
 
 impl Handler {
-    /// Reads the handler of a watch in an agent's configuration.
+    /// Parses the handler of a watch in the agent's configuration.
     ///
     /// # Errors
-    /// No handler, more than one, an unknown type, an HTTP handler without `path`.
+    /// Returns an error unless exactly one valid handler is defined. An HTTP handler needs a
+    /// `path`.
     pub fn parse(params: &Map<String, Value>) -> Result<Handler, String> {
         let kind = params.get("handler_type").and_then(Value::as_str).unwrap_or("script");
         let args = params.get("args").filter(|args| !args.is_null());
@@ -91,11 +92,12 @@ impl Handler {
         }
     }
 
-    /// Tells a change; returns what a child printed (empty with [`Output::Inherit`]) or the answer to a request.
+    /// Invokes the handler. Returns the child's output (empty with [`Output::Inherit`]) or the HTTP
+    /// response body.
     ///
     /// # Errors
-    /// The child cannot be started or ends with a failure (`exit status 1`), the request fails or is answered with
-    /// another status than 2xx.
+    /// Returns an error if the child cannot start or fails (`exit status 1`), or if the request
+    /// fails or returns a non-2xx status.
     pub async fn run(&self, index: u64, data: &Value, output: Output) -> Result<String, String> {
         match self {
             Handler::Shell(script) => run_child(script_command(script), index, data, output).await,
@@ -110,7 +112,8 @@ impl Handler {
     }
 }
 
-/// Runs a child to its end. It is not killed with us: a handler that is cut off leaves half of its work.
+/// Runs a child to completion. It is not killed on drop, because an interrupted handler would leave
+/// its work half done.
 async fn run_child(mut command: Command, index: u64, data: &Value, output: Output) -> Result<String, String> {
     command.env("CONSUL_INDEX", index.to_string()).stdin(Stdio::piped());
     let mut tail = Tail::new(TAIL);
@@ -130,7 +133,7 @@ async fn run_child(mut command: Command, index: u64, data: &Value, output: Outpu
     if status.success() { Ok(tail.captured()) } else { Err(process::describe(status)) }
 }
 
-/// Waits for an end and writes the input meanwhile. A child is free not to read it.
+/// Writes `data` to the child's stdin while waiting for `end`. The child does not have to read it.
 async fn feed<T>(stdin: Option<ChildStdin>, data: &Value, end: impl Future<Output = T>) -> T {
     let writing = async {
         if let Some(mut stdin) = stdin {

@@ -1,4 +1,5 @@
-//! Watch plans: follow one view of the data and hand every change to a handler (`spec/semantics.md` 21).
+//! Watch plans, which follow a view with blocking queries and pass every change to a handler
+//! (`spec/semantics.md` 21).
 //!
 //! `watch` on the command line and the `watches` of an agent's configuration run the same plans.
 
@@ -15,15 +16,16 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 use tribune_types::secret::hidden;
 
-/// First pause after a failed poll; grows with the square of the number of failures in a row.
+/// Backoff after the first failed query. It grows with the square of the number of consecutive
+/// failures.
 const RETRY: Duration = Duration::from_secs(5);
-/// Longest pause.
+/// Maximum backoff.
 const MAX_RETRY: Duration = Duration::from_secs(180);
 
-/// Parameters of a watch that are not the plan's own.
+/// Parameters that are valid for every watch type.
 const COMMON: [&str; 7] = ["type", "datacenter", "token", "handler_type", "args", "handler", "http_handler_config"];
 
-/// What a plan follows.
+/// The data that a plan watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum View {
     /// One key.
@@ -65,9 +67,9 @@ pub enum View {
 pub struct Plan {
     /// Name of the type, as given.
     pub kind: String,
-    /// What to follow.
+    /// The data to watch.
     pub view: View,
-    /// Any server may answer.
+    /// Allow stale reads from any server.
     pub stale: bool,
     /// Filter expression, or empty.
     pub filter: String,
@@ -120,10 +122,10 @@ impl<'a> Reader<'a> {
 }
 
 impl Plan {
-    /// Reads a plan from the parameters of a watch definition.
+    /// Parses a plan from the parameters of a watch definition.
     ///
     /// # Errors
-    /// The texts of `spec/semantics.md` 21.1.
+    /// Returns the error messages of `spec/semantics.md` 21.1 for an invalid definition.
     pub fn parse(params: &Map<String, Value>) -> Result<Plan, String> {
         let mut reader = Reader { params, used: BTreeSet::from(COMMON) };
         let kind = reader.text("type")?;
@@ -175,14 +177,14 @@ impl Plan {
         })
     }
 
-    /// True when the view is a list of what happened and not a state.
+    /// Returns whether the view is a stream of events rather than a state.
     pub fn is_event(&self) -> bool {
         matches!(self.view, View::Event(_))
     }
 
-    /// Follows the view until the handler breaks; every change goes to `handler` with its index. A failed poll is told to
-    /// `failed` (the text of a log line, and the pause that is due) and repeated when that has waited long enough, with a new
-    /// client: the files of its certificate may have changed.
+    /// Watches the view and passes every change and its index to `handler`, until the handler
+    /// breaks. After a failed query, `failed` is called with a log message and the backoff to wait
+    /// for. The retry uses a new client, because the certificate files may have changed.
     pub async fn run<B>(
         &self,
         connect: impl Fn() -> Result<Client, String>,
@@ -192,7 +194,8 @@ impl Plan {
         let mut cursor = Cursor::default();
         let mut last: Option<Value> = None;
         let mut failures = 0u32;
-        // True before the first answer and after a failure: the next answer counts as a change in any case.
+        // True before the first response and after a failure, when the next response always counts
+        // as a change.
         let mut fresh = true;
         let mut kept = None;
         loop {
@@ -211,7 +214,7 @@ impl Plan {
                     let pause = RETRY.saturating_mul(failures.saturating_mul(failures)).min(MAX_RETRY);
                     let retry = tribune_types::GoDuration::from(pause);
                     let text = format!("Watch errored: type={} error={:?} retry={retry}", self.kind, error.to_string());
-                    // an event that was told is not new again because of a failure
+                    // A failure must not cause events to be delivered again.
                     if !self.is_event() {
                         (cursor, fresh) = (Cursor::default(), true);
                     }
@@ -237,7 +240,7 @@ impl Plan {
         }
     }
 
-    /// One query; blocks when the cursor stands somewhere.
+    /// Runs one query, which blocks if the cursor is set.
     async fn poll(&self, client: &Client, cursor: &Cursor) -> Result<(Cursor, Value), Error> {
         let (path, mut params) = self.request();
         params = params.with_if(self.stale, "stale", "").with_if(!self.filter.is_empty(), "filter", &self.filter);
@@ -251,7 +254,7 @@ impl Plan {
         let response = if missing { response } else { response.success()? };
         let hash =
             response.headers.get("x-consul-contenthash").and_then(|value| value.to_str().ok()).map(str::to_string);
-        // An answer without an index must not turn the next query into one that does not block.
+        // A response without an index must not make the next query non-blocking.
         let mut next = Cursor { index: response.index.max(1), hash };
         let result = match &self.view {
             _ if missing => Value::Null,
@@ -294,19 +297,19 @@ impl Plan {
     }
 }
 
-/// Keys are written without a leading slash; one that was typed is dropped.
+/// Strips a leading slash, since keys are stored without one.
 fn without_slash(key: &str) -> &str {
     key.strip_prefix('/').unwrap_or(key)
 }
 
-/// How far a plan has read.
+/// The index or content hash that the next blocking query waits on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Cursor {
     index: u64,
     hash: Option<String>,
 }
 
-/// The index that stands for a user event: the halves of its id, xored.
+/// Returns the pseudo-index of a user event: the XOR of the halves of its ID.
 fn event_index(event: &Value) -> u64 {
     let id: String = event["ID"].as_str().unwrap_or_default().chars().filter(|c| *c != '-').collect();
     let half =

@@ -1,8 +1,9 @@
-//! Answers in the field order of client libraries, which is what handlers of watches read.
+//! Reshapes responses into the field order of Consul's Go client, which is the format that watch
+//! handlers expect.
 
 use serde_json::{Map, Value, json};
 
-/// A field: its name, and whether it is left out when empty.
+/// A field name, and whether the field is omitted when empty.
 type Field = (&'static str, bool);
 
 const NODE: &[Field] = &[
@@ -90,12 +91,12 @@ fn reorder(value: &Value, fields: &[Field]) -> Value {
     Value::Object(kept.collect::<Map<_, _>>())
 }
 
-/// A node.
+/// Reshapes a node.
 pub(super) fn node(value: &Value) -> Value {
     reorder(value, NODE)
 }
 
-/// A health check; client libraries print its whole definition, zeros included.
+/// Reshapes a health check. The Go client prints the whole definition, including zero values.
 pub(super) fn check(value: &Value) -> Value {
     let mut check = reorder(value, CHECK);
     if let Some(definition) = check.get_mut("Definition") {
@@ -125,7 +126,7 @@ pub(super) fn check(value: &Value) -> Value {
     check
 }
 
-/// A service instance; the proxy settings that say nothing are left out.
+/// Reshapes a service instance, omitting empty proxy settings.
 fn service(value: &Value) -> Value {
     let mut service = reorder(value, SERVICE);
     if let Some(Value::Object(proxy)) = service.get_mut("Proxy") {
@@ -134,12 +135,12 @@ fn service(value: &Value) -> Value {
     service
 }
 
-/// A user event.
+/// Reshapes a user event.
 pub(super) fn event(value: &Value) -> Value {
     reorder(value, EVENT)
 }
 
-/// A service instance with its node and checks.
+/// Reshapes a service instance with its node and checks.
 pub(super) fn service_entry(value: &Value) -> Value {
     let mut entry = Map::new();
     entry.insert("Node".into(), node(&value["Node"]));
@@ -148,7 +149,7 @@ pub(super) fn service_entry(value: &Value) -> Value {
     Value::Object(entry)
 }
 
-/// Shapes every item of a list; anything else stays.
+/// Reshapes every item of a list. Other values are returned unchanged.
 pub(super) fn list(value: Value, shape: fn(&Value) -> Value) -> Value {
     match value {
         Value::Array(items) => Value::Array(items.iter().map(shape).collect()),
