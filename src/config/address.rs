@@ -1,4 +1,5 @@
-//! Addresses: templates, bind and advertise rules, listeners (`spec/agent-config.md` 2).
+//! Resolves go-sockaddr templates and the bind, advertise and listener addresses
+//! (`spec/agent-config.md` 2).
 
 use super::reader::Reader;
 use super::sockaddr::{self, Interface};
@@ -8,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use tribune_types::validate::is_host_port;
 
-/// An address of a key before it has a port.
+/// A configured address without a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
     /// An IP address.
@@ -17,16 +18,16 @@ pub enum Address {
     Unix(PathBuf),
 }
 
-/// Expands templates and keeps what this machine says of itself for all of them.
+/// Expands address templates using a snapshot of the host's network interfaces.
 #[derive(Clone, Default)]
 pub struct Resolver {
     interfaces: Vec<Interface>,
-    /// Name of the machine.
+    /// The host's name.
     pub hostname: String,
 }
 
 impl Resolver {
-    /// Looks at the interfaces of this machine.
+    /// Reads the host's name and network interfaces.
     pub fn new() -> Result<Self, ConfigError> {
         let interfaces =
             sockaddr::all().map_err(|error| ConfigError(format!("Error detecting private IPv4 address: {error}")))?;
@@ -44,7 +45,7 @@ impl Resolver {
         Ok(expanded.split_whitespace().map(str::to_string).collect())
     }
 
-    /// Expands a list of texts, each of which may become several or none.
+    /// Expands a list of templates. Each may produce any number of values.
     pub fn all_words(&self, key: &str, texts: &[String], errors: &mut Vec<String>) -> Vec<String> {
         let mut words = Vec::new();
         for text in texts {
@@ -64,7 +65,7 @@ impl Resolver {
         words
     }
 
-    /// The addresses of a key; what is no address is an error.
+    /// Returns the addresses configured for `key`, recording an error for an invalid one.
     pub fn addresses(&self, r: &mut Reader<'_>, key: &str) -> Vec<Address> {
         let words = match self.words(key, &r.text(key)) {
             Ok(words) => words,
@@ -89,7 +90,7 @@ impl Resolver {
         addresses
     }
 
-    /// The one IP address of a key, if it is set and valid.
+    /// Returns the single IP address configured for `key`, if it is set and valid.
     pub fn single(&self, r: &mut Reader<'_>, key: &str) -> Result<Option<IpAddr>, ConfigError> {
         let before = r.errors.len();
         let mut addresses = self.addresses(r, key);
@@ -112,7 +113,7 @@ impl Resolver {
         }
     }
 
-    /// The address that stands for a bind address of 0.0.0.0 or `::`.
+    /// Detects the address to advertise when binding to `0.0.0.0` or `::`.
     fn detect(&self, bind: IpAddr) -> Result<IpAddr, ConfigError> {
         let (what, family) = if bind.is_ipv4() { ("private", "IPv4") } else { ("public", "IPv6") };
         let wanted = |item: &&Interface| {
@@ -143,7 +144,7 @@ fn text_of(address: &Address) -> String {
     }
 }
 
-/// Reads a port; values that are no port are errors, 0 and less mean "off".
+/// Reads a port, recording an error if it is out of range. Zero or less disables it.
 fn port(r: &mut Reader<'_>, name: &str, default: i64) -> i32 {
     let key = format!("ports.{name}");
     let value = if r.is_set(&key) { r.int(&key) } else { default };
@@ -193,7 +194,7 @@ fn bind_address(r: &mut Reader<'_>, resolver: &Resolver) -> Result<IpAddr, Confi
     }
 }
 
-/// A configured address of one family, if it has that family.
+/// Reads an address that must belong to the given IP family.
 fn of_family(r: &mut Reader<'_>, resolver: &Resolver, key: &str, v4: bool) -> Result<Option<IpAddr>, ConfigError> {
     match resolver.single(r, key)? {
         Some(ip) if ip.is_ipv4() != v4 => {
@@ -216,7 +217,7 @@ fn advertise(
     let wan_v6 = of_family(r, resolver, "advertise_addr_wan_ipv6", false)?;
     let before = r.errors.len();
     let configured = resolver.single(r, "advertise_addr")?;
-    // The address is evaluated twice, and so are its errors.
+    // Consul evaluates this address twice, so its errors are reported twice.
     r.errors.extend_from_within(before..);
     let of_bind_family = if bind.is_ipv4() { lan_v4 } else { lan_v6 };
     let lan = match configured.or(of_bind_family).or(lan_v4).or(lan_v6) {
@@ -244,7 +245,7 @@ fn advertise(
     Ok(())
 }
 
-/// Joins an address with a port that may be off.
+/// Combines an address with a port. Returns `None` if the port is disabled.
 fn with_port(ip: IpAddr, port: i32) -> Option<SocketAddr> {
     u16::try_from(port).ok().filter(|port| *port > 0).map(|port| SocketAddr::new(ip, port))
 }
@@ -293,7 +294,7 @@ fn listeners(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig
     Ok(())
 }
 
-/// Recursors as `host:port` (`spec/dns.md` 8).
+/// Returns the DNS recursors as `host:port` (`spec/dns.md` 8).
 pub fn recursors(r: &mut Reader<'_>, resolver: &Resolver) -> Result<Vec<String>, ConfigError> {
     let mut known = Vec::new();
     for text in r.texts("recursors") {
@@ -326,7 +327,8 @@ fn unbracketed(text: &str) -> &str {
     text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text)
 }
 
-/// `host`, `ip`, `host:port`, `[v6]:port` with the port filled in; `None` for a bad port.
+/// Normalizes `host`, `ip`, `host:port` or `[v6]:port`, adding the default port. Returns `None` if
+/// the input is invalid.
 pub fn host_port(text: &str, default: u16) -> Option<String> {
     if let Ok(ip) = unbracketed(text).parse() {
         return Some(SocketAddr::new(ip, default).to_string());

@@ -1,7 +1,7 @@
-//! Raw values to a tree with known keys and types, as the reference decodes (`spec/agent-config.md` 1.1).
+//! Decodes raw values into a typed tree with the same rules as Consul (`spec/agent-config.md` 1.1).
 //!
-//! Keys lose their letter case and aliases; lists of one are unwrapped where one value is wanted; types are strict. All
-//! errors of a source are reported together.
+//! Keys are normalized for case and aliases. A one-element list is unwrapped where a scalar is
+//! expected, and types are otherwise strict. All errors in a source are reported together.
 
 use super::Format;
 use super::schema;
@@ -9,20 +9,20 @@ use super::setting::{Key, Note, ValueType, join};
 use hcl::Value as Raw;
 use serde_json::{Map, Value};
 
-/// A decoded object: canonical keys, values of the kinds that the table gives them.
+/// A decoded object with canonical keys and the value types from the schema.
 pub type Tree = Map<String, Value>;
 
-/// What decoding found besides the values.
+/// Errors and warnings collected during decoding.
 #[derive(Default)]
 struct Findings {
-    /// What messages call a whole number: JSON knows only floats.
+    /// Type name for integers in error messages. Go decodes all JSON numbers as `float64`.
     whole_number: &'static str,
     type_errors: Vec<String>,
     unknown: Vec<String>,
     warnings: Vec<String>,
 }
 
-/// Decodes one source. The error is the text that follows `failed to parse <name>: `.
+/// Decodes one source. The caller prefixes an error with `failed to parse <name>: `.
 pub fn decode(raw: hcl::Map<String, Raw>, keys: &'static [Key], format: Format) -> Result<(Tree, Vec<String>), String> {
     let whole_number = if format == Format::Json { "float64" } else { "int" };
     let mut findings = Findings { whole_number, ..Findings::default() };
@@ -39,7 +39,7 @@ pub fn decode(raw: hcl::Map<String, Raw>, keys: &'static [Key], format: Format) 
     Ok((tree, findings.warnings))
 }
 
-/// Several errors as one text: a count, then one indented line each, then an empty line.
+/// Formats errors as Go's multierror does: a count, one indented line per error, and an empty line.
 pub fn error_list(errors: impl IntoIterator<Item = String>) -> String {
     let errors: Vec<String> = errors.into_iter().collect();
     let head = if errors.len() == 1 { "1 error".to_string() } else { format!("{} errors", errors.len()) };
@@ -47,7 +47,7 @@ pub fn error_list(errors: impl IntoIterator<Item = String>) -> String {
     format!("{head} occurred:\n{}\n\n", lines.join("\n"))
 }
 
-/// The only element of a list of one; anything else as it is.
+/// Unwraps a one-element list. Other values are returned unchanged.
 fn unwrap_single(raw: Raw) -> Raw {
     match raw {
         Raw::Array(mut values) if values.len() == 1 => values.pop().expect("one element"),
@@ -56,7 +56,7 @@ fn unwrap_single(raw: Raw) -> Raw {
 }
 
 impl Findings {
-    /// Name of a value's type as messages show it.
+    /// Returns the Go type name of a value, for error messages.
     fn type_name(&self, raw: &Raw) -> &'static str {
         match raw {
             Raw::Bool(_) => "bool",
@@ -182,7 +182,7 @@ impl Findings {
     }
 }
 
-/// Blocks with one name and different labels stand in a list: one object that has all of them.
+/// Merges a list of blocks with the same name and different labels into one object.
 fn joined(raw: Raw) -> Raw {
     match raw {
         Raw::Array(blocks) if blocks.len() > 1 && blocks.iter().all(|block| matches!(block, Raw::Object(_))) => {
@@ -198,7 +198,7 @@ fn whole(number: &hcl::Number) -> i64 {
     number.as_i64().unwrap_or_else(|| number.as_f64().map_or(0, |float| float as i64))
 }
 
-/// False for values that leave an enterprise feature off.
+/// Returns false for values that leave an Enterprise feature disabled.
 fn is_set(raw: &Raw) -> bool {
     match raw {
         Raw::Bool(on) => *on,
@@ -208,7 +208,8 @@ fn is_set(raw: &Raw) -> bool {
     }
 }
 
-/// A value without known keys; a list of one object is that object, because a block cannot say which it is.
+/// Converts a free-form value. A list of one object is unwrapped, because an HCL block could mean
+/// either.
 fn free(raw: Raw) -> Value {
     match raw {
         Raw::Null => Value::Null,
@@ -226,7 +227,8 @@ fn free(raw: Raw) -> Value {
     }
 }
 
-/// Lays `over` on `base`: scalars replace, lists append, maps and objects merge key by key.
+/// Merges `over` into `base`. Scalars are replaced, lists are appended, and maps and objects merge
+/// by key.
 pub fn merge(base: &mut Tree, over: Tree, keys: &'static [Key]) {
     for (name, value) in over {
         let kind = schema::find(keys, &name).map(|key| key.kind);

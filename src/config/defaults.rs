@@ -1,10 +1,10 @@
-//! The built-in sources, written as configuration: the defaults of the rows, and those of dev mode.
+//! Built-in configuration sources in HCL: the default settings and the dev mode overrides.
 
 use super::schema::{ROOT, plain};
 use super::setting::{Change, Key, Note, ValueType};
 use std::fmt::Write;
 
-/// Source 1: the defaults of all settings.
+/// Returns the first source, which holds the default of every setting.
 pub fn defaults() -> String {
     fn write(keys: &'static [Key], text: &mut String) {
         for key in plain(keys).filter(|key| key.note == Note::Plain) {
@@ -28,7 +28,7 @@ pub fn defaults() -> String {
     text
 }
 
-/// Source 2: what `-dev` changes (`spec/agent-config.md` 4.1).
+/// The second source, which holds the overrides for `-dev` (`spec/agent-config.md` 4.1).
 pub const DEV_DEFAULTS: &str = r#"
 bind_addr = "127.0.0.1"
 connect { enabled = true }

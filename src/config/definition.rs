@@ -1,4 +1,4 @@
-//! Services and checks as configuration files define them (`spec/services-and-checks.md` 1 and 3).
+//! Service and check definitions in configuration files (`spec/services-and-checks.md` 1 and 3).
 
 use super::decode::Tree;
 use super::reader::Reader;
@@ -11,37 +11,37 @@ use tribune_types::service::{
 };
 use tribune_types::{CheckType, Locality, NodeService, ServiceAddress, Weights, validate};
 
-/// A service of a file: what to register, the checks to run, and the token to sync it with.
+/// A service defined in a configuration file, with its checks and registration token.
 #[derive(Clone, derive_more::Debug, Default, PartialEq)]
 pub struct ServiceDefinition {
-    /// The instance; `id` is filled in from the name.
+    /// The service instance. `id` defaults to the name.
     pub service: NodeService,
-    /// Checks in registration order; ids are as given (empty when the agent chooses them).
+    /// Checks in registration order. An empty ID is assigned later by the agent.
     pub checks: Vec<CheckType>,
-    /// ACL token; empty for the agent's own.
+    /// ACL token for registration. If empty, the agent's token is used.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// A top-level check of a file.
+/// A top-level check defined in a configuration file.
 #[derive(Clone, derive_more::Debug, Default, PartialEq)]
 pub struct CheckDefinitionFile {
-    /// Id; filled in from the name.
+    /// Check ID. Defaults to the name.
     pub id: String,
-    /// Name.
+    /// Display name.
     pub name: String,
-    /// Notes.
+    /// Free-form notes for operators.
     pub notes: String,
-    /// Service id that the check belongs to; empty for a node check.
+    /// ID of the service that the check belongs to. Empty for a node check.
     pub service_id: String,
-    /// ACL token; empty for the agent's own.
+    /// ACL token for registration. If empty, the agent's token is used.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// What to run.
+    /// The check's type and parameters.
     pub check: CheckType,
 }
 
-/// A part of a definition, and the errors of its values.
+/// A parsed value together with the errors found in it.
 pub type Checked<T> = (T, Vec<String>);
 
 /// Reads a top-level check.
@@ -61,7 +61,7 @@ pub fn check_file(tree: &Tree) -> Checked<CheckDefinitionFile> {
     (file, errors)
 }
 
-/// Reads what a check runs.
+/// Reads a check's type and parameters.
 pub fn check(tree: &Tree) -> Checked<CheckType> {
     let mut r = Reader::new(tree);
     let id = r.text("id");
@@ -117,7 +117,7 @@ pub fn check(tree: &Tree) -> Checked<CheckType> {
     (check, r.errors)
 }
 
-/// Output limit of a check without one, bytes.
+/// Default limit on a check's output.
 const DEFAULT_OUTPUT: i64 = 4096;
 
 /// Reads a service.
@@ -188,7 +188,7 @@ pub fn service(tree: &Tree) -> Checked<ServiceDefinition> {
     (ServiceDefinition { service, checks, token: r.text("token") }, errors)
 }
 
-/// What stands in the way of the proxy that an agent makes of a nested definition.
+/// Validates the sidecar proxy that the agent would create from a `sidecar_service` block.
 fn sidecar_errors(service: &str, tree: &Tree) -> impl Iterator<Item = String> {
     let r = Reader::new(tree);
     let mut sidecar = NodeService {
@@ -196,7 +196,7 @@ fn sidecar_errors(service: &str, tree: &Tree) -> impl Iterator<Item = String> {
         service: service.to_owned(),
         address: r.text("address"),
         meta: r.is_set("meta").then(|| r.text_map("meta")),
-        // the agent chooses one where none is given
+        // The agent assigns a port if none is set.
         port: r.int("port").max(1),
         locality: locality(&r),
         proxy: r.get("proxy").and_then(Value::as_object).map(proxy).unwrap_or_default().into(),
@@ -208,7 +208,7 @@ fn sidecar_errors(service: &str, tree: &Tree) -> impl Iterator<Item = String> {
     validate::sidecar_errors(&sidecar).into_iter().map(move |why| format!("sidecar_service of {service}: {why}"))
 }
 
-/// Region and zone below the key `locality`.
+/// Reads the `locality` block.
 pub fn locality(r: &Reader<'_>) -> Option<Locality> {
     r.is_set("locality").then(|| Locality { region: r.text("locality.region"), zone: r.text("locality.zone") })
 }
@@ -276,10 +276,11 @@ fn expose_path(tree: &Tree) -> ExposePath {
     }
 }
 
-/// Words that the API spells in capitals.
+/// Words that the API spells in upper case.
 const CAPITALS: [&str; 8] = ["id", "http", "tcp", "udp", "ttl", "tls", "grpc", "h2ping"];
 
-/// A decoded object with the API's key names; the contents of `config`, `meta`, `header` and `arguments` stay as given.
+/// Converts keys to the API's CamelCase names. The contents of `config`, `meta`, `header` and
+/// `arguments` are left unchanged.
 fn camel_case(value: &Value) -> Value {
     let Value::Object(tree) = value else { return value.clone() };
     let rename = |key: &str| -> String {
@@ -307,7 +308,8 @@ fn camel_case(value: &Value) -> Value {
     tree.iter().map(|(key, value)| (rename(key), convert(key, value))).collect()
 }
 
-/// Rules of a service that stop an agent from starting (`spec/services-and-checks.md` 1.4).
+/// Returns the first error in a service definition that prevents startup
+/// (`spec/services-and-checks.md` 1.4).
 pub fn service_error(definition: &ServiceDefinition) -> Option<String> {
     let name = &definition.service.service;
     let prefix = |why: String| Some(format!("service {name:?}: {why}"));
@@ -325,7 +327,7 @@ pub fn service_error(definition: &ServiceDefinition) -> Option<String> {
     None
 }
 
-/// Rules of a top-level check that stop an agent from starting.
+/// Returns the first error in a top-level check that prevents startup.
 pub fn check_error(definition: &CheckDefinitionFile) -> Option<String> {
     if definition.id.is_empty() {
         return Some(format!("check {:?}: CheckID missing", definition.name));

@@ -1,8 +1,8 @@
-//! A configuration file from parsing to its rules, for `tribune_fuzzing`.
+//! Fuzz entry point for configuration parsing and validation, used by `tribune_fuzzing`.
 
 use super::{Format, Load, address, decode, resolve, rules, schema, source};
 
-/// Reads a file on top of the defaults of dev mode.
+/// Loads `data` as a configuration file on top of the dev mode defaults.
 pub fn file(data: &[u8], format: Format) {
     let Ok((tree, mut warnings)) = source::parse("file", data, format) else { return };
     let load = Load { dev: true, ..Load::default() };

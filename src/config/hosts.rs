@@ -1,17 +1,17 @@
-//! Settings that say where other machines are. What nobody can be dialed at is refused where the configuration is read, and does not fail
-//! later for as long as the agent runs.
+//! Validates settings that hold remote addresses, so that a malformed one is rejected at load time
+//! instead of failing on every connection attempt.
 
 use super::{Refused, RuntimeConfig};
 use std::net::IpAddr;
 use std::slice::from_ref;
 use tribune_types::validate::{is_host, is_host_port};
 
-/// What an address has to have, and whether one has it.
+/// An address format: its description and a function that checks it.
 type Form = (&'static str, fn(&str) -> bool);
 
-/// There is a port for those who say none.
+/// A host with an optional port.
 const HOST: Form = ("host or host:port", |text| {
-    // gossip may be told the name of the node there
+    // Gossip addresses may have a `node-name/` prefix.
     let host = text.split_once('/').map_or(text, |(_, host)| host);
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     bare.parse::<IpAddr>().is_ok() || !host.contains(':') && is_host(host) || is_host_port(host)
@@ -19,10 +19,10 @@ const HOST: Form = ("host or host:port", |text| {
 
 const HOST_PORT: Form = ("host:port", is_host_port);
 
-/// DogStatsD may also listen on a socket of its machine.
+/// DogStatsD also accepts a Unix socket.
 const SOCKET: Form = ("host:port or unix://path", |text| text.starts_with("unix:///") || is_host_port(text));
 
-/// The addresses that cannot be dialed.
+/// Returns the configured addresses that are malformed.
 pub fn refused(config: &RuntimeConfig) -> Vec<Refused> {
     let (join, telemetry) = (&config.join, &config.telemetry);
     let settings: [(&str, &[String], Form); 7] = [
@@ -38,10 +38,10 @@ pub fn refused(config: &RuntimeConfig) -> Vec<Refused> {
     for (path, addresses, (form, fits)) in settings {
         for word in addresses.iter().filter(|word| !word.is_empty() && !fits(word)) {
             let text = match word.contains("provider=") {
-                // it may hold secrets
-                true => "this version does not ask clouds for addresses (provider=...); give IP addresses or DNS names"
+                // Do not echo the value, which may contain credentials.
+                true => "cloud auto-join (provider=...) is not supported; use IP addresses or DNS names"
                     .into(),
-                false => format!("{word:?} is no address to dial; it has to be {form}"),
+                false => format!("{word:?} is not a valid address; expected {form}"),
             };
             refused.push(Refused { path, text: format!("{path}: {text}"), word: word.clone() });
         }

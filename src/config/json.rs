@@ -1,9 +1,10 @@
-//! JSON to [`hcl::Value`] with the error texts of Go's `encoding/json`, which scripts and operators know.
+//! JSON parser that produces [`hcl::Value`] and the same error messages as Go's `encoding/json`.
 
 use super::hcl::{MAX_DEPTH, Position, Repeated, SyntaxError, already_set};
 use hcl::{Map, Value};
 
-/// Parses a text whose top value must be an object. A repeated key keeps the last value.
+/// Parses a document whose top-level value must be an object. For a duplicate key, the last value
+/// wins.
 pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
     let name = match parse(text)? {
         Value::Object(map) => return Ok(map),
@@ -16,13 +17,13 @@ pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
     Err(format!("json: cannot unmarshal {name} into Go value of type map[string]interface {{}}"))
 }
 
-/// Parses any JSON value. The error is Go's text with the place behind it.
+/// Parses any JSON value. An error is Go's message followed by the position.
 pub fn parse(text: &str) -> Result<Value, String> {
     let mut parser = Parser::new(text, Repeated::Allowed);
     parser.whole().map_err(|why| format!("{why} (at {})", parser.position(parser.at)))
 }
 
-/// Parses any JSON value in whose objects no key may stand twice.
+/// Parses any JSON value, rejecting duplicate object keys.
 pub fn parse_unique(text: &str) -> Result<Value, SyntaxError> {
     let mut parser = Parser::new(text, Repeated::Refused);
     let parsed = parser.whole();
@@ -32,7 +33,7 @@ pub fn parse_unique(text: &str) -> Result<Value, SyntaxError> {
     })
 }
 
-/// Parses bytes that should be UTF-8; other bytes are replaced as Go does.
+/// Parses an object from bytes, replacing invalid UTF-8 as Go does.
 pub fn parse_object_bytes(bytes: &[u8]) -> Result<Map<String, Value>, String> {
     parse_object(&String::from_utf8_lossy(bytes))
 }
@@ -42,7 +43,7 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     repeated: Repeated,
-    /// A key that stands twice, where that is refused.
+    /// The duplicate key error, if duplicates are rejected.
     twice: Option<SyntaxError>,
 }
 
@@ -51,7 +52,7 @@ impl<'a> Parser<'a> {
         Parser { bytes: text.as_bytes(), text, at: 0, repeated, twice: None }
     }
 
-    /// The one value of the text.
+    /// Parses a single value that spans the whole input.
     fn whole(&mut self) -> Result<Value, String> {
         let value = self.value(0)?;
         match self.next_byte() {
@@ -68,7 +69,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Skips white space and shows the next byte.
+    /// Skips whitespace and peeks at the next byte.
     fn next_byte(&mut self) -> Option<u8> {
         while matches!(self.bytes.get(self.at), Some(b' ' | b'\t' | b'\r' | b'\n')) {
             self.at += 1;
@@ -114,7 +115,7 @@ impl<'a> Parser<'a> {
             let key = self.string()?;
             if self.repeated == Repeated::Refused && map.contains_key(&key) {
                 self.twice = Some(already_set(&key, self.position(start)));
-                return Err("key stands twice".to_string());
+                return Err("duplicate key".to_string());
             }
             if self.next_byte() != Some(b':') {
                 return Err(self.unexpected("after object key"));
@@ -273,7 +274,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// A byte as Go quotes it in such messages.
+/// Quotes a byte as Go's JSON errors do.
 fn quote(byte: u8) -> String {
     match byte {
         b'\'' => "'\\''".to_string(),

@@ -1,7 +1,10 @@
-//! Configuration: files, fragments and flags are merged and validated into a [`RuntimeConfig`] (`spec/agent-config.md`).
+//! Agent configuration (`spec/agent-config.md`).
 //!
-//! The way of a value: [`hcl`] or JSON text, decoded by one table of keys, merged in source order, then built and checked.
-//! This room opens no socket and knows nothing of the agent.
+//! [`load`] takes the files, flags and `-hcl` fragments listed in a [`Load`] and returns a
+//! validated [`RuntimeConfig`]. Each source is parsed as [`hcl`] or JSON and decoded against a
+//! schema of [`Key`]s. The sources are then merged in order, resolved and validated.
+//! [`RuntimeConfig::reloaded`] applies the reloadable subset of a new configuration. This crate
+//! opens no sockets and does not depend on the agent.
 
 mod address;
 mod decode;
@@ -50,7 +53,7 @@ pub enum Format {
     Json,
 }
 
-/// What to load: the sources in the order of `spec/agent-config.md` 1.
+/// The sources to load. They are merged in the order given in `spec/agent-config.md` 1.
 #[derive(Clone, derive_more::Debug, Default)]
 pub struct Load {
     /// `-dev`.
@@ -59,29 +62,30 @@ pub struct Load {
     pub config_format: Option<Format>,
     /// `-config-file` and `-config-dir` in command-line order.
     pub files: Vec<PathBuf>,
-    /// Values of the flags, keyed as a file would.
+    /// Flag values, under the same keys as in a file.
     #[debug("{}", hidden(flags))]
     pub flags: Map<String, Value>,
     /// `-hcl` fragments in order.
     #[debug("{}", hidden(hcl))]
     pub hcl: Vec<String>,
-    /// What the servers told this agent, in JSON (`auto_config`): behind the built-in sources, before all others.
+    /// JSON received from the servers through `auto_config`. It overrides only the built-in
+    /// sources.
     #[debug("{}", hidden(agreed))]
     pub agreed: Option<String>,
-    /// Warnings that the flags themselves cause.
+    /// Warnings from parsing the flags.
     pub warnings: Vec<String>,
 }
 
 /// A loaded configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The configuration.
+    /// The validated configuration.
     pub config: RuntimeConfig,
     /// Warnings for the user, in order.
     pub warnings: Vec<String>,
 }
 
-/// Why a configuration was refused; the text is the reference's.
+/// An invalid configuration. The message matches Consul's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError(pub String);
 
@@ -99,7 +103,7 @@ impl From<String> for ConfigError {
     }
 }
 
-/// True when a dotted path is a configuration key.
+/// Returns whether a dotted path is a configuration key.
 pub fn is_key(path: &str) -> bool {
     schema::find_path(path).is_some()
 }
@@ -115,7 +119,8 @@ pub fn load(load: &Load) -> Result<Loaded, ConfigError> {
     Ok(Loaded { config, warnings })
 }
 
-/// The services of one file, for `services register` and `services deregister`. Other keys are checked and ignored.
+/// Loads the services in one file, for `services register` and `services deregister`. Other keys
+/// are validated but ignored.
 pub fn service_file(path: &Path) -> Result<Vec<ServiceDefinition>, ConfigError> {
     let load = Load { files: vec![path.to_path_buf()], ..Load::default() };
     let merged = source::merge(&load)?;
@@ -134,7 +139,7 @@ pub fn service_file(path: &Path) -> Result<Vec<ServiceDefinition>, ConfigError> 
 }
 
 impl RuntimeConfig {
-    /// The configuration of `agent -dev` without any other source.
+    /// Returns the configuration of `agent -dev` with no other sources.
     pub fn dev() -> RuntimeConfig {
         let loaded = load(&Load { dev: true, ..Load::default() });
         loaded.expect("the defaults of dev mode are valid").config

@@ -1,4 +1,5 @@
-//! Renders docs/settings.md from the rows. `TRIBUNE_WRITE_DOCS=1 cargo test -p tribune-config page` writes it.
+//! Generates docs/settings.md from the settings schema. To update the file, run
+//! `TRIBUNE_WRITE_DOCS=1 cargo test -p tribune-config page`.
 
 use super::schema::{Row, rows};
 use super::setting::Change;
@@ -7,21 +8,21 @@ use std::fmt::Write;
 const HEAD: &str = "\
 # Settings
 
-<!-- Rendered from the rows in src/config; `TRIBUNE_WRITE_DOCS=1 cargo test -p tribune-config page` writes it. -->
+<!-- Generated from the doc comments in src/config. To update, run `TRIBUNE_WRITE_DOCS=1 cargo test -p tribune-config page`. -->
 
-All that a configuration file may say. [configuration.md](configuration.md) tells how files, flags and fragments come together.
-A change is applied by `tribune reload` (reload) or by the next start (restart); a reload names those that wait for a start in the log. Settings
-[without effect](#without-effect) are accepted, so that files of others work as they stand.
+This page lists every configuration setting. [configuration.md](configuration.md) explains how files, flags and `-hcl` fragments are merged.
+The \"Applied on\" column shows whether a change takes effect with `tribune reload` or needs a restart. A reload logs the changed settings
+that need a restart. [Ignored settings](#ignored-settings) are accepted so that existing Consul configuration files load unchanged.
 
 ";
 
-/// The block that a row stands in; empty for the file itself.
+/// Returns the top-level block that contains a setting, or an empty string for a top-level setting.
 fn block(row: &Row) -> &str {
     row.path.split_once('.').map_or("", |(block, _)| block)
 }
 
 fn table(text: &mut String, rows: &[&Row]) {
-    text.push_str("| setting | type | default | change | |\n|---|---|---|---|---|\n");
+    text.push_str("| Setting | Type | Default | Applied on | Description |\n|---|---|---|---|---|\n");
     for Row { path, key } in rows {
         let default =
             if key.default.is_empty() { String::new() } else { format!("`{}`", key.default.trim_matches('"')) };
@@ -42,14 +43,14 @@ fn render() -> String {
     for name in blocks {
         let mut rows: Vec<&Row> = used.iter().copied().filter(|row| block(row) == name).collect();
         if name.is_empty() {
-            text.push_str("## Outside of blocks\n\n");
+            text.push_str("## Top-level settings\n\n");
             rows.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         } else {
             let _ = write!(text, "## {name}\n\n");
         }
         table(&mut text, &rows);
     }
-    text.push_str("## Without effect\n\n| setting | type | |\n|---|---|---|\n");
+    text.push_str("## Ignored settings\n\n| Setting | Type | Description |\n|---|---|---|\n");
     for Row { path, key } in unused {
         let _ = writeln!(text, "| `{path}` | {} | {} |", key.kind, key.text.trim());
     }
@@ -61,16 +62,16 @@ fn the_page_of_settings_is_that_of_the_rows() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
     let text = render();
     if std::env::var_os("TRIBUNE_WRITE_DOCS").is_some() {
-        std::fs::write(path, &text).expect("the page can be written");
+        std::fs::write(path, &text).expect("docs/settings.md is writable");
     }
-    let page = std::fs::read_to_string(path).expect("the page is there");
+    let page = std::fs::read_to_string(path).expect("docs/settings.md exists");
     assert!(page == text, "docs/settings.md is stale: TRIBUNE_WRITE_DOCS=1 cargo test -p tribune-config page");
 }
 
 #[test]
 fn every_setting_says_what_it_is_for_and_when_it_changes() {
     for Row { path, key } in rows() {
-        assert!(key.text.trim().ends_with('.'), "{path} has no sentence");
-        assert!(key.change != Change::Block, "{path} does not say when a change is applied");
+        assert!(key.text.trim().ends_with('.'), "{path} needs a description that ends in a period");
+        assert!(key.change != Change::Block, "{path} must be marked Reload, Restart or Unused");
     }
 }

@@ -1,11 +1,11 @@
-//! Where a value stands in the files. What is wrong with the whole is found when all sources have become one, and then only
-//! the value is left to look for.
+//! Finds the file and line of a configuration value, for error messages. Validation runs on the
+//! merged configuration, which has no positions, so this searches the files for the value.
 
 use super::Load;
 use super::source::expand;
 
-/// `FILE:LINE` of the last line that holds a value, if there is one that also holds its key; none when the value came from
-/// elsewhere.
+/// Returns `FILE:LINE` of the last line that contains `value`, preferring one that also contains
+/// `key`. Returns `None` if the value did not come from a file.
 pub fn place_of(load: &Load, key: &str, value: &str) -> Option<String> {
     let value = serde_json::Value::from(value).to_string();
     let files = load.files.iter().rev().flat_map(|path| {
@@ -27,7 +27,7 @@ mod tests {
 
     #[test]
     fn a_value_is_found_where_it_was_set_last() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("written");
         write("a.hcl", "node_name = \"loud\"\nlog_level = \"loud\"\n# log_level = \"loud\"\n");
         write("b.json", "{\n  \"tls\": {\"https\": {\"ca_file\": \"/a \\\"b\\\"\"}},\n  \"name\": \"web\"\n}");

@@ -1,4 +1,5 @@
-//! A reload: the settings whose rows promise it change, all others stay what they were, and those of them that differ are named.
+//! Configuration reload. Reloadable settings take their new values. The others keep their old
+//! values, and are reported if they changed.
 
 use super::decode::Tree;
 use super::schema::{ROOT, plain};
@@ -10,17 +11,17 @@ use std::sync::Arc;
 /// A configuration after a reload.
 #[derive(Clone, Debug)]
 pub struct Reloaded {
-    /// What holds from now on.
+    /// The configuration now in effect.
     pub config: RuntimeConfig,
-    /// Paths of changed settings that only a new start applies.
+    /// Paths of changed settings that require a restart.
     pub needs_restart: Vec<String>,
 }
 
 impl RuntimeConfig {
-    /// This configuration after a reload that read `new`.
+    /// Returns this configuration with the reloadable settings of `new` applied.
     ///
     /// # Errors
-    /// Values that are valid each and not together.
+    /// Returns an error if the combination of old and new values is invalid.
     pub fn reloaded(&self, new: &RuntimeConfig) -> Result<Reloaded, ConfigError> {
         let mut mix = Mix { refused: &new.refused, needs_restart: Vec::new() };
         let tree = mix.object("", ROOT, &self.origin.tree, &new.origin.tree);
@@ -34,7 +35,7 @@ impl RuntimeConfig {
 }
 
 struct Mix<'a> {
-    /// Words that do not exist: what was before stays.
+    /// Invalid new values. These settings keep their old values.
     refused: &'a [Refused],
     needs_restart: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! A merged tree to a [`RuntimeConfig`]: types, defaults that depend on other values, resolved addresses.
+//! Builds a [`RuntimeConfig`] from the merged tree: converts types, applies derived defaults and
+//! resolves addresses.
 
 use super::address::{self, Resolver};
 use super::decode::Tree;
@@ -14,7 +15,8 @@ use tribune_mesh::ConfigEntry;
 use tribune_tls::settings::MinVersion;
 use tribune_types::{Cidr, GoDuration};
 
-/// Builds the configuration. Errors of single values are collected beside it; the caller reports them after the rules.
+/// Builds the configuration. Errors in individual values are returned alongside it, so that the
+/// caller can report them after the validation rules.
 pub fn resolve(
     dev: bool,
     tree: Arc<Tree>,
@@ -51,7 +53,7 @@ pub fn resolve(
     Ok((config, errors))
 }
 
-/// The entries that a leader is to create.
+/// Parses `config_entries.bootstrap`, the entries that the leader creates.
 fn config_entries(r: &Reader<'_>) -> Result<Vec<ConfigEntry>, ConfigError> {
     let read = |(at, tree): (usize, &decode::Tree)| {
         let checked = ConfigEntry::read(Value::Object(tree.clone())).and_then(|mut entry| {
@@ -63,10 +65,10 @@ fn config_entries(r: &Reader<'_>) -> Result<Vec<ConfigEntry>, ConfigError> {
     r.objects("config_entries.bootstrap").enumerate().map(read).collect()
 }
 
-/// Reports the texts that are no durations, and those that are too short.
+/// Records errors for durations that are invalid or too short.
 fn durations(r: &mut Reader<'_>) {
     for row in schema::rows().iter().filter(|row| matches!(row.key.kind, ValueType::Duration)) {
-        // the reference leaves the block out of this one name
+        // Consul omits the block prefix for this one key.
         let name = if row.key.name == "prometheus_retention_time" { row.key.name } else { &row.path };
         r.duration_named(&row.path, name);
     }
@@ -75,10 +77,11 @@ fn durations(r: &mut Reader<'_>) {
     r.at_least("server_rejoin_age_max", GoDuration::secs(6 * 3600));
 }
 
-/// A setting that is one of some words, whether a word is one of them, and what the start says when it is none.
+/// An enum setting: its path, a validity check, and the error message for an invalid value.
 type Words = (&'static str, fn(&str) -> bool, &'static str);
 
-/// Words that the start refuses and a reload passes over; all others are refused by the rules.
+/// Enum settings for which an invalid value fails startup but is skipped on reload. The validation
+/// rules check all others.
 const WORDS: [Words; 3] = [
     ("log_level", |word| LogLevel::parse(word).is_some(), NO_LOG_LEVEL),
     ("acl.default_policy", |word| DefaultPolicy::parse(word).is_some(), "Unsupported default ACL policy: {}"),
@@ -106,7 +109,7 @@ fn identity(r: &Reader<'_>, machine: &Resolver, config: &mut RuntimeConfig) {
     if config.dev_mode {
         config.data_dir = None;
     }
-    // One expected server is bootstrap mode; the warning about it is made with the rules.
+    // `bootstrap_expect = 1` means bootstrap mode. The validation rules add the warning.
     if config.bootstrap_expect == 1 {
         (config.bootstrap, config.bootstrap_expect) = (true, 0);
     }
@@ -168,10 +171,10 @@ fn doors(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) ->
     Ok(())
 }
 
-/// Life of an audit file that names none.
+/// Default rotation interval of an audit log file.
 const AUDIT_ROTATION: GoDuration = GoDuration::secs(24 * 3600);
 
-/// `audit.sink`. What is wrong with one is found by the rules.
+/// Reads `audit.sink`. The validation rules check the values.
 fn audit_sinks(r: &mut Reader<'_>) -> Vec<AuditSink> {
     let mut sinks = Vec::new();
     for (name, sink) in r.object("audit.sink") {
@@ -237,7 +240,7 @@ fn definitions(r: &mut Reader<'_>, config: &mut RuntimeConfig) {
 
 fn cluster(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) {
     let multiplier = i64::from(config.performance.raft_multiplier);
-    // Base times of the reference, in milliseconds; dev mode has shorter ones of its own.
+    // Consul's base Raft timeouts in milliseconds. Dev mode uses shorter ones.
     let (election, heartbeat, lease) = if config.dev_mode { (52, 35, 20) } else { (1000, 1000, 500) };
     config.performance.raft_election_timeout = GoDuration::millis(election * multiplier);
     config.performance.raft_heartbeat_timeout = GoDuration::millis(heartbeat * multiplier);
@@ -253,7 +256,7 @@ fn cluster(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) 
     if !r.is_set("skip_leave_on_interrupt") {
         config.skip_leave_on_interrupt = config.server;
     }
-    // Constants that no source changes (`spec/agent-config.md` 3.1).
+    // These values are not configurable (`spec/agent-config.md` 3.1).
     config.ae_interval = GoDuration::secs(60);
     config.check_deregister_interval_min = GoDuration::secs(60);
     config.check_reap_interval = GoDuration::secs(30);
@@ -262,7 +265,7 @@ fn cluster(r: &mut Reader<'_>, resolver: &Resolver, config: &mut RuntimeConfig) 
     config.server_health_interval = if config.dev_mode { GoDuration::millis(10) } else { GoDuration::secs(2) };
 }
 
-/// One protocol's TLS settings: its own value, else the one of `tls.defaults`.
+/// Returns one protocol's TLS settings, falling back to `tls.defaults`.
 fn tls(r: &Reader<'_>, protocol: &str) -> TlsProtocol {
     let path = |key: &str| {
         let own = format!("tls.{protocol}.{key}");
@@ -291,7 +294,8 @@ fn tls(r: &Reader<'_>, protocol: &str) -> TlsProtocol {
     }
 }
 
-/// Addresses of a list; others are left out, with a warning where that is told.
+/// Parses a list of IP addresses, skipping invalid ones. Any warning is added by the validation
+/// rules.
 fn ips(texts: &[String]) -> Vec<IpAddr> {
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
@@ -308,7 +312,7 @@ fn certificates_of_agents(r: &mut Reader<'_>, resolver: &Resolver, config: &mut 
 }
 
 fn features(r: &Reader<'_>, config: &mut RuntimeConfig) {
-    // who hands out certificates needs the authority
+    // auto_encrypt and auto_config issue certificates, so they need the Connect CA.
     config.connect_enabled = ["connect.enabled", "auto_encrypt.allow_tls", "auto_config.authorization.enabled"]
         .iter()
         .any(|key| r.bool(key));

@@ -1,5 +1,5 @@
-//! `RuntimeConfig`: what the rest of the house reads; every value is resolved and valid. The rows are the keys of a configuration
-//! file that belong to no block (`spec/agent-config.md` 3).
+//! [`RuntimeConfig`], the resolved and validated configuration that the other crates use. This file
+//! declares the top-level settings (`spec/agent-config.md` 3).
 
 use super::address::Resolver;
 use super::decode::Tree;
@@ -19,122 +19,128 @@ use tribune_types::{Cidr, GoDuration, Locality};
 settings! {
     /// The configuration of a running agent.
     RuntimeConfig {
-        /// Be a server: keep the state and take part in the consensus.
+        /// Run as a server, which stores the cluster state and takes part in Raft.
         server: bool = false, Restart, "ServerMode";
-        /// Name of the node; that of the machine unless set.
+        /// Node name. Defaults to the host name.
         node_name: String, Restart;
-        /// Id of the node, a UUID; kept in `data_dir` unless set.
+        /// Node ID, a UUID. If unset, one is generated and stored in `data_dir`.
         node_id: String, Restart;
-        /// Choose the id of the node at random and not by the machine.
+        /// Generate a random node ID instead of deriving it from the host.
         disable_host_node_id: bool = true, Restart, "DisableHostNodeID";
         /// Name of the datacenter.
         datacenter: String = "dc1", Restart;
-        /// The datacenter whose access control and authority hold everywhere; its own unless set.
+        /// The datacenter that is authoritative for ACLs and the service mesh CA. Defaults to
+        /// `datacenter`.
         primary_datacenter: String, Restart;
-        /// Metadata of the node.
+        /// Key-value metadata for the node.
         node_meta: BTreeMap<String, String>, Reload, "NodeMeta";
-        /// Where the state is kept.
+        /// Directory for the agent's persistent state.
         data_dir: Option<PathBuf>, Restart;
-        /// File for the id of the process.
+        /// File to write the process ID to.
         pid_file: Option<PathBuf>, Restart, "PidFile";
-        /// Found a cluster alone.
+        /// Bootstrap a cluster with this server alone.
         bootstrap: bool, Restart;
-        /// Found a cluster once this many servers are there.
+        /// Bootstrap the cluster once this many servers have joined.
         bootstrap_expect: u32, Restart;
 
-        /// Ports.
+        /// Listener ports.
         ports: Ports, Block;
-        /// Ownership of unix sockets.
+        /// Ownership and mode of Unix sockets.
         unix_sockets: UnixSockets, Block;
-        /// Tell other datacenters the WAN addresses of services and nodes.
+        /// Return the WAN addresses of nodes and services to clients in other datacenters.
         translate_wan_addrs: bool, Restart, "TranslateWANAddrs";
 
-        /// DNS domain.
+        /// DNS domain that the agent serves.
         domain: String = "consul.", Restart;
-        /// Second DNS domain.
+        /// Additional DNS domain that the agent serves.
         alt_domain: String, Restart;
-        /// DNS.
+        /// DNS server settings.
         dns_config: DnsConfig, Block;
-        /// Name servers for all other names: `host` or `host:port`.
+        /// Upstream DNS servers for names outside the agent's domains, as `host` or `host:port`.
         recursors: Vec<String>, Reload;
-        /// The HTTP API.
+        /// HTTP API settings.
         http_config: HttpConfig, Block;
-        /// Limits: [limits.md](limits.md).
+        /// Connection, rate and size limits. See [limits.md](limits.md).
         limits: Limits, Block;
-        /// The audit log: [audit.md](audit.md).
+        /// Audit log settings. See [audit.md](audit.md).
         audit: AuditConfig, Block;
-        /// The page under `/ui/`.
+        /// Web UI settings.
         ui_config: UiConfig, Block, "UIConfig.";
-        /// Let unprintable characters into names of keys and events.
+        /// Allow unprintable characters in key and event names.
         disable_http_unprintable_char_filter: bool, Restart, "DisableHTTPUnprintableCharFilter";
-        /// Wait of a blocking query that names none.
+        /// Wait time for a blocking query that does not specify `wait`.
         default_query_time: GoDuration = "300s", Restart, "DefaultQueryTime";
-        /// Longest wait of a blocking query.
+        /// Maximum wait time for a blocking query.
         max_query_time: GoDuration = "600s", Restart, "MaxQueryTime";
-        /// Oldest answer of any server to a question about services over HTTP; 0s asks the leader.
+        /// Maximum staleness for HTTP service discovery queries, which any server may then serve.
+        /// `0s` sends them to the leader.
         discovery_max_stale: GoDuration, Restart, "DiscoveryMaxStale";
 
-        /// Metrics.
+        /// Metrics settings.
         telemetry: TelemetryConfig, Block, "Telemetry.";
 
-        /// Handlers that run when something changes: [configuration.md](configuration.md#reload).
+        /// Watches, which run a handler when data changes. See
+        /// [configuration.md](configuration.md#reload).
         #[debug("{}", hidden(watches))]
         watches: Vec<Map<String, Value>>, Reload;
-        /// Run scripts as checks, also those that come through the API.
+        /// Allow script checks, including those registered through the HTTP API.
         enable_script_checks: bool, Restart, "EnableRemoteScriptChecks";
-        /// Run scripts of configuration files as checks; as `enable_script_checks` unless set.
+        /// Allow script checks defined in configuration files. Implied by `enable_script_checks`.
         enable_local_script_checks: bool, Restart;
-        /// Keep no output of checks.
+        /// Do not store check output.
         discard_check_output: bool, Reload, "DiscardCheckOutput";
-        /// Most bytes of the output of a check.
+        /// Maximum size of a check's output, in bytes.
         check_output_max_size: i64 = 4096, Restart, "CheckOutputMaxSize";
-        /// How long a change of nothing but output may wait before the servers hear of it.
+        /// Maximum delay before syncing a check to the servers when only its output has changed.
         check_update_interval: GoDuration = "5m", Restart, "CheckUpdateInterval";
-        /// Do not run commands of `exec`.
+        /// Ignore remote `exec` requests.
         disable_remote_exec: bool = true, Restart, "DisableRemoteExec";
-        /// What is decided about calls in the service mesh that no intention is about, `allow` or `deny`; as
-        /// `acl.default_policy` unless set.
+        /// Whether to `allow` or `deny` service mesh traffic that matches no intention. Defaults to
+        /// `acl.default_policy`.
         default_intention_policy: String, Restart;
 
-        /// Consensus times.
+        /// Raft and RPC timing.
         performance: PerformanceConfig, Block;
-        /// Care for servers.
+        /// Autopilot settings.
         autopilot: AutopilotSettings, Block;
-        /// Leave the cluster on SIGTERM; client agents do unless set.
+        /// Leave the cluster gracefully on SIGTERM. Defaults to true on client agents and false on
+        /// servers.
         leave_on_terminate: bool, Restart;
-        /// Do not leave on SIGINT; servers do not unless set.
+        /// Do not leave the cluster on SIGINT. Defaults to true on servers and false on client
+        /// agents.
         skip_leave_on_interrupt: bool, Restart;
-        /// Time after which a failed member is forgotten.
+        /// Time after which a failed LAN member is removed.
         reconnect_timeout: GoDuration = "72h", Restart, "ReconnectTimeoutLAN";
-        /// The same for servers of other datacenters.
+        /// Time after which a failed WAN member is removed.
         reconnect_timeout_wan: GoDuration = "72h", Restart, "ReconnectTimeoutWAN";
-        /// Time after which others forget this client agent.
+        /// Overrides the `reconnect_timeout` that other members apply to this client agent.
         advertise_reconnect_timeout: GoDuration, Restart, "AdvertiseReconnectTimeout";
-        /// A server that was off for longer does not rejoin a cluster that has removed it. At least 6h.
+        /// A server that was offline for longer than this does not rejoin a cluster that has
+        /// removed it. At least `6h`.
         server_rejoin_age_max: GoDuration = "168h", Restart, "ServerRejoinAgeMax";
-        /// Least TTL of a session; 0s means 10s.
+        /// Minimum session TTL. `0s` means `10s`.
         session_ttl_min: GoDuration, Restart, "SessionTTLMin";
-        /// Key of gossip, base64 of 16, 24 or 32 bytes.
+        /// Gossip encryption key: 16, 24 or 32 bytes, base64-encoded.
         #[debug("{}", hidden(encrypt))]
         encrypt: String, Restart, "EncryptKey";
-        /// Refuse gossip that is not encrypted.
+        /// Reject unencrypted incoming gossip.
         encrypt_verify_incoming: bool = true, Restart, "EncryptVerifyIncoming";
-        /// Encrypt gossip that is sent.
+        /// Encrypt outgoing gossip.
         encrypt_verify_outgoing: bool = true, Restart, "EncryptVerifyOutgoing";
-        /// Keep keys of gossip in memory only.
+        /// Keep the gossip keyring in memory instead of writing it to disk.
         disable_keyring_file: bool, Restart, "DisableKeyringFile";
-        /// Do not estimate distances.
+        /// Disable network coordinates.
         disable_coordinates: bool = false, Restart, "DisableCoordinates";
-        /// Reload whenever a configuration file or certificate changes.
+        /// Reload automatically when a configuration file or certificate changes.
         auto_reload_config: bool, Restart, "AutoReloadConfig";
 
-        /// Access control: [acl.md](acl.md).
+        /// ACL settings. See [acl.md](acl.md).
         acl: AclConfig, Block;
-        /// Certificates for client agents: [tls.md](tls.md).
+        /// Automatic TLS certificates for client agents. See [tls.md](tls.md).
         auto_encrypt: AutoEncrypt, Block;
-        /// Configurations for client agents: [tls.md](tls.md).
+        /// Automatic configuration of client agents. See [tls.md](tls.md).
         auto_config: AutoConfig, Block;
-        /// Follow the health of services by a stream from the servers.
+        /// Use streaming instead of blocking queries to follow service health.
         use_streaming_backend: bool = true, Restart, "UseStreamingBackend";
     }
     parts {
@@ -142,110 +148,114 @@ settings! {
         log: LogConfig;
         /// Raft storage.
         raft: RaftSettings;
-        /// Joining.
+        /// Settings for joining a cluster.
         join: JoinConfig;
     }
     keys {
-        /// IP address that the cluster's ports listen on.
+        /// IP address to bind for cluster traffic (RPC and gossip).
         "bind_addr": Text = "0.0.0.0", Restart;
-        /// IP addresses that HTTP and DNS listen on, separated by spaces.
+        /// Space-separated IP addresses to bind for client interfaces such as HTTP and DNS.
         "client_addr": Text = "127.0.0.1", Restart;
-        /// Listeners with addresses of their own.
+        /// Per-listener overrides of `client_addr`.
         "addresses": Object(ADDRESSES), Block;
-        /// Address that other members are told; `bind_addr`, or the only private address, unless set.
+        /// Address advertised to other members. Defaults to `bind_addr`, or to the host's only
+        /// private address.
         "advertise_addr": Text, Restart;
-        /// The same, an IPv4 address.
+        /// IPv4 address advertised to other members.
         "advertise_addr_ipv4": Text, Restart;
-        /// The same, an IPv6 address.
+        /// IPv6 address advertised to other members.
         "advertise_addr_ipv6": Text, Restart;
-        /// Address that other datacenters are told; `advertise_addr` unless set.
+        /// Address advertised to other datacenters. Defaults to `advertise_addr`.
         "advertise_addr_wan": Text, Restart;
-        /// The same, an IPv4 address.
+        /// IPv4 address advertised to other datacenters.
         "advertise_addr_wan_ipv4": Text, Restart;
-        /// The same, an IPv6 address.
+        /// IPv6 address advertised to other datacenters.
         "advertise_addr_wan_ipv6": Text, Restart;
-        /// Further addresses of the node, by name.
+        /// Additional named addresses for the node.
         "tagged_addresses": TextMap, Restart;
-        /// Address for LAN gossip; `bind_addr` unless set.
+        /// Bind address for LAN gossip. Defaults to `bind_addr`.
         "serf_lan": Text, Restart;
-        /// Address for WAN gossip; `bind_addr` unless set.
+        /// Bind address for WAN gossip. Defaults to `bind_addr`.
         "serf_wan": Text, Restart;
-        /// Networks that may take part in LAN gossip; all unless set.
+        /// CIDR ranges allowed to take part in LAN gossip. If unset, all are allowed.
         "serf_lan_allowed_cidrs": Texts, Restart, "SerfAllowedCIDRsLAN";
-        /// Networks that may take part in WAN gossip; all unless set.
+        /// CIDR ranges allowed to take part in WAN gossip. If unset, all are allowed.
         "serf_wan_allowed_cidrs": Texts, Restart, "SerfAllowedCIDRsWAN";
         /// Gossip within the datacenter.
         "gossip_lan": Object(GOSSIP_LAN), Block, "GossipLAN";
         /// Gossip between datacenters.
         "gossip_wan": Object(GOSSIP_WAN), Block, "GossipWAN";
-        /// Where the node is.
+        /// The node's region and zone.
         "locality": Object(rows! {
-            /// Region.
+            /// Region that the node runs in.
             "region": Text, Restart;
-            /// Zone of the region.
+            /// Availability zone within the region.
             "zone": Text, Restart;
         }), Block;
-        /// A service.
+        /// A service definition.
         "service": Object(SERVICE), Reload;
-        /// Services.
+        /// A list of service definitions.
         "services": Objects(SERVICE), Reload;
-        /// A check.
+        /// A health check definition.
         "check": Object(CHECK), Reload;
-        /// Checks.
+        /// A list of health check definitions.
         "checks": Objects(CHECK), Reload;
-        /// TLS: [tls.md](tls.md).
+        /// TLS settings. See [tls.md](tls.md).
         "tls": Object(TLS), Block;
-        /// Name that checks over TLS expect when they name none, with `enable_agent_tls_for_checks`; that of the node unless set.
+        /// Default TLS server name for checks when `enable_agent_tls_for_checks` is set. Defaults
+        /// to the node name.
         "server_name": Text, Reload, "ServerName";
-        /// Checks over TLS show the agent's certificate.
+        /// Present the agent's certificate in checks that use TLS.
         "enable_agent_tls_for_checks": Bool, Reload, "EnableAgentTLSForChecks";
         /// The agent's cache.
         "cache": Object(rows! {
-            /// Times per second that one entry may be fetched; no limit unless set.
+            /// Maximum fetches per second for one cache entry. Unlimited if unset.
             "entry_fetch_rate": Float, Reload;
-            /// How many of them may come at once.
+            /// Burst size for `cache.entry_fetch_rate`.
             "entry_fetch_max_burst": Int = 2, Reload;
         }), Block;
-        /// The built-in certificate authority: [tls.md](tls.md).
+        /// The service mesh and its built-in CA. See [tls.md](tls.md).
         "connect": Object(rows! {
-            /// On.
+            /// Enable the service mesh and its CA.
             "enabled": Bool = true, Restart;
-            /// Run the proxies of this agent's services in the agent: [mesh.md](mesh.md#proxies-that-the-agent-runs).
+            /// Run the sidecar proxies of local services inside the agent. See
+            /// [mesh-proxies.md](mesh-proxies.md#running-proxies-in-the-agent).
             "run_sidecars": Bool, Reload;
-            /// Directories in which those proxies may use sockets and files: [mesh.md](mesh.md#sockets-and-files).
+            /// Directories in which those proxies may use sockets and files. See
+            /// [mesh-proxies.md](mesh-proxies.md#unix-sockets-and-files).
             "allowed_proxy_dirs": Texts, Reload;
-            /// Who signs: `consul`.
+            /// CA provider: `consul`.
             "ca_provider": Text, Restart;
-            /// Its settings.
+            /// Configuration for the CA provider.
             "ca_config": Free, Restart;
-            /// Servers reach those of other datacenters through mesh gateways only:
-            /// [mesh.md](mesh.md#servers-that-reach-each-other-through-gateways).
+            /// Route all traffic to servers in other datacenters through mesh gateways. See
+            /// [mesh-federation.md](mesh-federation.md).
             "enable_mesh_gateway_wan_federation": Bool, Restart;
-            /// Functions of a cloud in the service mesh.
+            /// Enables serverless functions in Consul's service mesh.
             "enable_serverless_plugin": Bool, Unused;
         }), Block;
-        /// Clusters that use services of each other: [mesh.md](mesh.md#clusters-as-peers).
+        /// Cluster peering. See [mesh-peering.md](mesh-peering.md).
         "peering": Object(rows! {
-            /// On.
+            /// Enable cluster peering.
             "enabled": Bool = true, Restart, "PeeringEnabled";
-            /// For tests.
+            /// Used only by Consul's own tests.
             "test_allow_peer_registrations": Bool, Unused;
         }), Block;
-        /// Config entries: [mesh.md](mesh.md).
+        /// Config entries. See [mesh-config-entries.md](mesh-config-entries.md).
         "config_entries": Object(rows! {
-            /// Entries that the leader creates if they are not there.
+            /// Config entries that the leader creates if they do not exist.
             "bootstrap": FreeList, Restart;
         }), Block;
-        /// Streams of events.
+        /// RPC server settings.
         "rpc": Object(rows! {
-            /// Servers offer them; they do unless set.
+            /// Serve the streaming endpoint. Defaults to true on servers.
             "enable_streaming": Bool, Restart;
         }), Block;
     }
-    made {
-        /// `-dev`.
+    derived {
+        /// Whether the agent runs with `-dev`.
         dev_mode: bool;
-        /// Tagged addresses of the node: `lan`, `wan`, ... and the user's.
+        /// The node's tagged addresses, both built-in (`lan`, `wan`, ...) and configured.
         tagged_addresses: BTreeMap<String, String>;
         /// Region and zone.
         locality: Option<Locality>;
@@ -255,7 +265,7 @@ settings! {
         advertise_addr: Option<IpAddr>;
         /// WAN advertise address.
         advertise_addr_wan: Option<IpAddr>;
-        /// Client addresses, as in the banner.
+        /// Client addresses, as shown in the startup banner.
         client_addrs: Vec<String>;
         /// DNS listeners.
         dns_addrs: Vec<SocketAddr>;
@@ -269,15 +279,15 @@ settings! {
         grpc_tls_addrs: Vec<ListenAddr>;
         /// Server RPC listener.
         rpc_bind_addr: Option<SocketAddr>;
-        /// Server RPC address that others use.
+        /// Advertised server RPC address.
         rpc_advertise_addr: Option<SocketAddr>;
         /// LAN gossip listener.
         serf_bind_addr_lan: Option<SocketAddr>;
-        /// WAN gossip listener; none on clients or with a port of -1.
+        /// WAN gossip listener. `None` on clients or if the port is -1.
         serf_bind_addr_wan: Option<SocketAddr>;
-        /// LAN gossip address that others use.
+        /// Advertised LAN gossip address.
         serf_advertise_addr_lan: Option<SocketAddr>;
-        /// WAN gossip address that others use.
+        /// Advertised WAN gossip address.
         serf_advertise_addr_wan: Option<SocketAddr>;
         /// Networks allowed in LAN gossip; empty allows all.
         serf_lan_allowed_cidrs: Vec<Cidr>;
@@ -287,81 +297,81 @@ settings! {
         gossip_lan: GossipConfig;
         /// WAN gossip.
         gossip_wan: GossipConfig;
-        /// Services of the configuration files.
+        /// Services defined in configuration files.
         services: Vec<ServiceDefinition>;
-        /// Checks of the configuration files.
+        /// Checks defined in configuration files.
         checks: Vec<CheckDefinitionFile>;
-        /// Least deregister_critical_service_after.
+        /// Minimum value of `deregister_critical_service_after`.
         check_deregister_interval_min: GoDuration;
-        /// Time between looks for services to reap.
+        /// Interval between scans for critical services to deregister.
         check_reap_interval: GoDuration;
-        /// Time between full syncs, before scaling.
+        /// Anti-entropy sync interval, before scaling by cluster size.
         ae_interval: GoDuration;
-        /// No coordinate is sent more often than this.
+        /// Minimum interval between coordinate updates.
         sync_coordinate_interval_min: GoDuration;
-        /// Coordinate updates per second of the whole cluster.
+        /// Target rate of coordinate updates per second across the cluster.
         sync_coordinate_rate_target: f64;
-        /// Time between two looks at the health of the servers.
+        /// Interval between server health checks.
         server_health_interval: GoDuration;
-        /// `tls`, with the defaults in each block.
+        /// `tls`, with `tls.defaults` applied to each protocol.
         tls: TlsConfig;
         /// `config_entries.bootstrap`.
         config_entries: Vec<ConfigEntry>;
-        /// `connect.enabled`, or something that needs the authority.
+        /// True if `connect.enabled` is set or another feature needs the CA.
         connect_enabled: bool;
         /// Servers of other datacenters are reached through mesh gateways (`connect.enable_mesh_gateway_wan_federation`).
         federates_through_gateways: bool;
-        /// `peering.enabled`, while the authority is on.
+        /// True if `peering.enabled` is set and the service mesh is enabled.
         peering_enabled: bool;
-        /// `connect.run_sidecars`, while the authority is on.
+        /// True if `connect.run_sidecars` is set and the service mesh is enabled.
         run_sidecars: bool;
         /// `connect.allowed_proxy_dirs`.
         allowed_proxy_dirs: Vec<String>;
-        /// `connect` as given.
+        /// The raw `connect` block.
         #[debug("{}", hidden(connect))]
         connect: Map<String, Value>;
-        /// Fetches per second of an entry of the cache; infinite without a limit.
+        /// Maximum fetches per second for one cache entry. Infinite if unlimited.
         cache_entry_fetch_rate: f64;
-        /// How many of them may come at once.
+        /// Burst size for `cache_entry_fetch_rate`.
         cache_entry_fetch_max_burst: usize;
         /// Streaming endpoint on servers.
         rpc_enable_streaming: bool;
-        /// Words that are none of those that a setting may have; an agent does not start with them.
+        /// Invalid values that prevent startup but are skipped on reload.
         refused: Vec<Refused>;
         /// Files that were read, for `auto_reload_config`.
         config_files: Vec<PathBuf>;
-        /// What this configuration was made from.
+        /// The inputs from which this configuration was resolved.
         #[debug("{}", hidden(origin))]
         origin: Origin;
     }
     with LATER
 }
 
-/// Keys of the file itself that nothing uses, and old ones.
+/// Top-level keys that are ignored or deprecated.
 const LATER: &[super::setting::Key] = &[
     super::setting::Key::new("", super::setting::ValueType::Part(UNUSED), super::setting::Note::Plain),
     super::setting::Key::new("", super::setting::ValueType::Part(OLD), super::setting::Note::Plain),
 ];
 
-/// A word that a setting cannot have.
+/// An invalid value of a setting.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// Its key.
+    /// Dotted path of the setting.
     pub path: &'static str,
-    /// The word.
+    /// The invalid value.
     #[debug("{}", hidden(word))]
     pub word: String,
-    /// What the start says.
+    /// The error message to report at startup.
     pub text: String,
 }
 
-/// The values of all sources, and what the machine said when they were resolved: a reload changes some of them and resolves
-/// again, and what the machine says by then must not move an agent that runs.
+/// The merged values and the host information used to resolve them. A reload reuses the host
+/// information, so that changed interfaces cannot change a running agent's addresses.
 #[derive(Clone, Default)]
 pub struct Origin {
-    /// The values, merged.
+    /// The merged values of all sources.
     pub(crate) tree: Arc<Tree>,
-    /// The machine.
+    /// The host's name and interfaces at startup.
     pub(crate) machine: Arc<Resolver>,
 }
 

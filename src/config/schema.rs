@@ -1,5 +1,5 @@
-//! The keys of definitions of services and checks, and the way through all keys of a configuration file. The settings stand in
-//! `runtime` and `settings`.
+//! Schema of service and check definitions, and functions to look up and list all configuration
+//! keys. The settings themselves are declared in `runtime` and `settings`.
 
 use super::RuntimeConfig;
 use super::setting::{Change, Key, Note, ValueType, join};
@@ -97,7 +97,7 @@ pub static SERVICE: &[Key] = service_keys!(SERVICE_CONNECT);
 /// The keys of a configuration file.
 pub static ROOT: &[Key] = RuntimeConfig::KEYS;
 
-/// The key of that name in a table, whatever its letter case; aliases give the key that they stand for.
+/// Finds a key by name, ignoring case. An alias resolves to its target.
 pub fn find(keys: &'static [Key], name: &str) -> Option<&'static Key> {
     let key = plain(keys).find(|key| key.name.eq_ignore_ascii_case(name))?;
     match key.note {
@@ -106,7 +106,7 @@ pub fn find(keys: &'static [Key], name: &str) -> Option<&'static Key> {
     }
 }
 
-/// The keys of an object, those of its parts too.
+/// Iterates over an object's keys, flattening nested parts.
 pub fn plain(keys: &'static [Key]) -> Box<dyn Iterator<Item = &'static Key>> {
     Box::new(keys.iter().flat_map(|key| match key.kind {
         ValueType::Part(more) => plain(more),
@@ -114,7 +114,7 @@ pub fn plain(keys: &'static [Key]) -> Box<dyn Iterator<Item = &'static Key>> {
     }))
 }
 
-/// The key of a dotted path from [`ROOT`].
+/// Finds a key by its dotted path from [`ROOT`].
 pub fn find_path(path: &str) -> Option<&'static Key> {
     let mut keys = ROOT;
     let mut parts = path.split('.').peekable();
@@ -130,15 +130,15 @@ pub fn find_path(path: &str) -> Option<&'static Key> {
     }
 }
 
-/// A setting: a key that is no mere block, with its path.
+/// A leaf setting with its full path.
 pub struct Row {
     /// Dotted path.
     pub path: String,
-    /// The key.
+    /// The setting's schema entry.
     pub key: &'static Key,
 }
 
-/// All settings, in the order of their tables, without old names and Enterprise keys.
+/// Returns all settings in declaration order, excluding deprecated and Enterprise keys.
 pub fn rows() -> Vec<Row> {
     fn visit(path: &str, keys: &'static [Key], rows: &mut Vec<Row>) {
         for key in plain(keys).filter(|key| key.note == Note::Plain) {

@@ -1,5 +1,6 @@
-//! What a setting is: one row with its key, type, default, what a reload does with it, its name in `/v1/agent/self`, and its
-//! text. `settings!` declares a block of the configuration as a struct, `rows!` keys without a field of their own.
+//! Macros and types for declaring settings. Each row gives a setting's key, type, default, reload
+//! behavior, name in `/v1/agent/self` and description. `settings!` declares a configuration block
+//! as a struct, and `rows!` declares keys that have no struct field.
 
 use super::reader::Reader;
 use serde_json::{Map, Value};
@@ -8,7 +9,7 @@ use std::fmt;
 use std::path::PathBuf;
 use tribune_types::GoDuration;
 
-/// Type of a value.
+/// The type of a setting's value.
 #[derive(Clone, Copy)]
 pub enum ValueType {
     /// true or false.
@@ -19,17 +20,17 @@ pub enum ValueType {
     Uint,
     /// A number.
     Float,
-    /// Text.
+    /// A string.
     Text,
-    /// Text with a unit: `10s`.
+    /// A Go duration string, such as `10s`.
     Duration,
-    /// One of these texts.
+    /// One of the listed strings.
     Word(&'static [&'static str]),
-    /// A list of texts.
+    /// A list of strings.
     Texts,
-    /// A map of texts.
+    /// A map of strings.
     TextMap,
-    /// A map of lists of texts.
+    /// A map of string lists.
     HeaderMap,
     /// An object without fixed keys.
     Free,
@@ -41,91 +42,92 @@ pub enum ValueType {
     Objects(&'static [Key]),
     /// A map of objects.
     ObjectMap(&'static [Key]),
-    /// No value: further keys of the same object.
+    /// Additional keys that are flattened into the enclosing object.
     Part(&'static [Key]),
 }
 
 impl fmt::Display for ValueType {
-    /// As documentation calls it.
+    /// Writes the type name used in the documentation.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             ValueType::Bool => "bool",
             ValueType::Int | ValueType::Uint => "integer",
             ValueType::Float => "number",
-            ValueType::Text => "text",
+            ValueType::Text => "string",
             ValueType::Duration => "duration",
             ValueType::Word(words) => return write!(f, "`{}`", words.join("`, `")),
-            ValueType::Texts => "list of texts",
-            ValueType::TextMap => "map of texts",
+            ValueType::Texts => "list of strings",
+            ValueType::TextMap => "map of strings",
             ValueType::HeaderMap => "map of lists",
             ValueType::Free | ValueType::Object(_) | ValueType::Part(_) => "block",
             ValueType::FreeList | ValueType::Objects(_) => "list of blocks",
-            ValueType::ObjectMap(_) => "blocks with names",
+            ValueType::ObjectMap(_) => "labeled blocks",
         })
     }
 }
 
-/// What a key is besides its type.
+/// Special handling of a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Note {
-    /// Nothing.
+    /// No special handling.
     Plain,
-    /// Another spelling of this key of the same object.
+    /// An alternative name for the given key in the same object.
     Alias(&'static str),
-    /// Replaced by this path; setting it warns.
+    /// Deprecated in favor of the given path. Setting it causes a warning.
     Deprecated(&'static str),
-    /// Without effect; setting it warns.
+    /// Has no effect. Setting it causes a warning.
     Ignored,
-    /// Accepted and reported as an enterprise feature under this label.
+    /// An Enterprise feature. Setting it causes a warning with the given label.
     Enterprise(&'static str),
 }
 
-/// When a changed value is applied.
+/// When a changed value takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// By a reload.
+    /// On reload.
     Reload,
-    /// By the next start.
+    /// On restart.
     Restart,
-    /// Never: this version has nothing that would use it.
+    /// Never. The setting is accepted but ignored.
     Unused,
-    /// Each key of the block says for itself.
+    /// The key is a block, and each nested key has its own behavior.
     Block,
 }
 
-/// A key of an object, and all that follows from it.
+/// The schema entry for one configuration key.
 #[derive(Clone, Copy)]
 pub struct Key {
-    /// Name, lower case.
+    /// The key's name in lower case.
     pub name: &'static str,
-    /// Type.
+    /// The type of its value.
     pub kind: ValueType,
-    /// Specialty.
+    /// Any special handling.
     pub note: Note,
-    /// Default, as a file would say it; empty for none.
+    /// The default value in HCL syntax, or empty if there is none.
     pub default: &'static str,
-    /// When a change is applied.
+    /// When a change takes effect.
     pub change: Change,
-    /// Name in `/v1/agent/self`, behind that of the block; a dot leads into an object. Empty when it is not shown, or only in
-    /// a form that depends on more than this value.
+    /// Name in `/v1/agent/self`, appended to the block's name. A dot starts a nested object. Empty
+    /// if the value is not shown, or is shown only in a derived form.
     pub shown: &'static str,
-    /// What it is for.
+    /// Description for docs/settings.md.
     pub text: &'static str,
 }
 
 impl Key {
-    /// A key that needs no more words: part of a definition, or an old one.
+    /// Creates an undocumented key, for definitions and deprecated settings.
     pub const fn new(name: &'static str, kind: ValueType, note: Note) -> Key {
         Key { name, kind, note, default: "", change: Change::Block, shown: "", text: "" }
     }
 }
 
-/// A type that a setting may have.
+/// A Rust type that can be read from a configuration value.
 pub trait Setting: Sized {
-    /// Its type in a file.
+    /// The corresponding configuration type.
     const KIND: ValueType;
 
-    /// The value at a path; what is not set is empty, 0 or false. Values that do not convert are reported elsewhere.
+    /// Reads the value at `path`. An unset value is empty, 0 or false. Conversion errors are
+    /// reported elsewhere.
     fn read(r: &Reader<'_>, path: &str) -> Self;
 }
 
@@ -171,7 +173,8 @@ pub fn join(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_string() } else { format!("{path}.{name}") }
 }
 
-/// Keys without a field: `/// text` `"name": Kind = default, change, "shown";`
+/// Declares keys without struct fields. Each is a doc comment followed by `"name": Kind = default,
+/// change, "shown";`.
 macro_rules! rows {
     ($($(#[doc = $text:literal])+ $name:literal: $kind:ident $(($inner:expr))? $(= $default:literal)?, $change:ident $(, $shown:literal)?;)*) => {
         &[$($crate::setting::Key {
@@ -186,9 +189,14 @@ macro_rules! rows {
     };
 }
 
-/// A block of the configuration. Rows are `/// text` `name: type = default, change, "shown";` and become fields that are read
-/// from the key of their name. `parts` are structs whose keys stand in the same object, `keys` are [`rows!`] without a field, `made`
-/// are fields that follow from several values: `resolve` fills them. `with` adds a table of keys from elsewhere.
+/// Declares a configuration block as a struct. Each row is a doc comment followed by `name: type =
+/// default, change, "shown";` and becomes a field read from the key of the same name. The
+/// optional sections are:
+///
+/// - `parts`: structs whose keys are flattened into this block.
+/// - `keys`: [`rows!`] without a field.
+/// - `derived`: fields that `resolve` computes from other values.
+/// - `with`: an additional table of keys.
 macro_rules! settings {
     (
         $(#[doc = $about:literal])+
@@ -197,7 +205,7 @@ macro_rules! settings {
         }
         $(parts { $($(#[doc = $part_text:literal])+ $part:ident: $part_type:ty;)* })?
         $(keys { $($rows:tt)* })?
-        $(made { $($(#[doc = $made_text:literal])+ $(#[debug $made_debug:tt])? $made:ident: $made_type:ty;)* })?
+        $(derived { $($(#[doc = $derived_text:literal])+ $(#[debug $derived_debug:tt])? $derived:ident: $derived_type:ty;)* })?
         $(with $more:expr)?
     ) => {
         $(#[doc = $about])+
@@ -205,11 +213,11 @@ macro_rules! settings {
         pub struct $block {
             $($(#[doc = $text])+ $(#[debug $debug])? pub $name: $type,)*
             $($($(#[doc = $part_text])+ pub $part: $part_type,)*)?
-            $($($(#[doc = $made_text])+ $(#[debug $made_debug])? pub $made: $made_type,)*)?
+            $($($(#[doc = $derived_text])+ $(#[debug $derived_debug])? pub $derived: $derived_type,)*)?
         }
 
         impl $block {
-            /// Its keys.
+            /// The schema of this block.
             pub(crate) const KEYS: &'static [$crate::setting::Key] = &[
                 $($crate::setting::Key {
                     name: stringify!($name),
@@ -236,16 +244,16 @@ macro_rules! settings {
                 $block {
                     $($name: $crate::setting::Setting::read(r, &$crate::setting::join(path, stringify!($name))),)*
                     $($($part: $crate::setting::Setting::read(r, path),)*)?
-                    $($($made: Default::default(),)*)?
+                    $($($derived: Default::default(),)*)?
                 }
             }
         }
     };
 }
 
-/// A setting that is one of some words, compared by a method of `str`. A word that is none of them reads as the default: the
-/// rules, or the start, refuse it.
-macro_rules! words {
+/// Declares an enum setting whose values are compared with the given `str` method. An unknown value
+/// reads as the default, and is rejected later by validation or at startup.
+macro_rules! enum_setting {
     ($(#[doc = $about:literal])+ $name:ident by $same:ident { $($(#[$meta:meta])+ $variant:ident = $word:literal,)+ }) => {
         $(#[doc = $about])+
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -254,7 +262,7 @@ macro_rules! words {
         }
 
         impl $name {
-            /// The value that a word means.
+            /// Parses a configuration value.
             pub fn parse(word: &str) -> Option<$name> {
                 $(if word.$same($word) {
                     return Some($name::$variant);
@@ -262,7 +270,7 @@ macro_rules! words {
                 None
             }
 
-            /// The word.
+            /// Returns the name used in configuration files.
             pub fn name(self) -> &'static str {
                 match self {
                     $($name::$variant => $word,)+
@@ -280,4 +288,4 @@ macro_rules! words {
     };
 }
 
-pub(crate) use {rows, settings, words};
+pub(crate) use {enum_setting, rows, settings};

@@ -1,4 +1,4 @@
-//! The settings in force as `/v1/agent/self` shows them, by the names of their rows.
+//! Renders the active settings for the `DebugConfig` of `/v1/agent/self`.
 
 use super::RuntimeConfig;
 use super::reader::Reader;
@@ -7,7 +7,7 @@ use super::setting::{Change, Key, ValueType, join};
 use serde_json::{Map, Value, json};
 
 impl RuntimeConfig {
-    /// All settings whose rows have a name to be shown by, with their values.
+    /// Returns every setting that has a name in `/v1/agent/self`, with its value.
     pub fn shown(&self) -> Map<String, Value> {
         let mut document = Map::new();
         show(&Reader::new(&self.origin.tree), "", "", ROOT, &mut document);
@@ -26,7 +26,7 @@ fn show(r: &Reader<'_>, path: &str, name: &str, keys: &'static [Key], document: 
     }
 }
 
-/// The value at a path, or what an absent one means.
+/// Returns the value at a path, or its type's zero value if unset.
 fn value(r: &Reader<'_>, path: &str, kind: ValueType) -> Value {
     match kind {
         ValueType::Bool => json!(r.bool(path)),
@@ -39,7 +39,7 @@ fn value(r: &Reader<'_>, path: &str, kind: ValueType) -> Value {
     }
 }
 
-/// Puts a value where a dotted name says.
+/// Inserts a value at a dotted path, creating nested objects as needed.
 fn put(document: &mut Map<String, Value>, name: &str, value: Value) {
     match name.split_once('.') {
         None => {

@@ -1,4 +1,4 @@
-//! Sources: which files are read, in which order, and how each becomes a tree.
+//! Finds, parses and merges configuration sources in precedence order.
 
 use super::decode::{self, Tree};
 use super::reader::Reader;
@@ -9,9 +9,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// All sources merged, with what was noticed on the way.
+/// The result of merging all sources.
 pub struct Merged {
-    /// Values of all sources.
+    /// The merged values.
     pub tree: Tree,
     defined: Defined,
     /// Warnings in order.
@@ -55,11 +55,11 @@ pub fn merge(load: &Load) -> Result<Merged, ConfigError> {
     Ok(merged)
 }
 
-/// What is defined so far: `service` or `check` with an id, and the source that did it.
+/// Maps each service and check ID seen so far to the source that defined it.
 type Defined = BTreeMap<(&'static str, String), String>;
 
 impl Merged {
-    /// Adds a source of the user's.
+    /// Parses and merges a user-provided source, warning about duplicate IDs.
     fn parse(&mut self, name: &str, data: &[u8], format: Format) -> Result<(), ConfigError> {
         let (tree, warnings) = parse(name, data, format)?;
         self.warnings.extend(warnings);
@@ -67,7 +67,7 @@ impl Merged {
             if let Some(before) = self.defined.insert((what, id.clone()), name.to_owned()) {
                 let place =
                     if before == name { format!("twice in {name}") } else { format!("in {before} and in {name}") };
-                self.warnings.push(format!("{what} {id:?} is defined {place}: only the last definition counts"));
+                self.warnings.push(format!("{what} {id:?} is defined {place}: only the last definition is used"));
             }
         }
         self.add(tree);
@@ -79,7 +79,8 @@ impl Merged {
     }
 }
 
-/// The ids that a source gives to services and checks. Those that the agent makes up follow from the service's.
+/// Returns the service and check IDs in a source. Generated check IDs are omitted, because they
+/// derive from the service ID.
 fn ids(tree: &Tree) -> Vec<(&'static str, String)> {
     let id = |tree: &Tree, keys: &[&str]| {
         let given = keys.iter().filter_map(|key| tree.get(*key)?.as_str());
@@ -96,7 +97,7 @@ fn ids(tree: &Tree) -> Vec<(&'static str, String)> {
     ids
 }
 
-/// List values of flags come before the files, all others after them.
+/// Splits flag values into lists, which merge before the files, and all others, which merge after.
 fn split_lists(flags: Tree) -> (Tree, Tree) {
     let (mut lists, mut others) = (Tree::new(), Tree::new());
     for (key, value) in flags {
@@ -120,9 +121,9 @@ fn split_lists(flags: Tree) -> (Tree, Tree) {
     (lists, others)
 }
 
-/// A file and its syntax.
+/// A configuration file and its format.
 pub struct File {
-    /// Where it is.
+    /// Path of the file.
     pub path: PathBuf,
     format: Format,
 }
@@ -132,7 +133,7 @@ fn open_failed(path: &Path, error: &std::io::Error) -> ConfigError {
     ConfigError(format!("config: Open failed on {path}. open {path}: {}", reason(error)))
 }
 
-/// An I/O error in the words of the C library, lower case as Go prints them.
+/// Formats an I/O error as Go does: the C library's description in lower case.
 pub fn reason(error: &std::io::Error) -> String {
     match error.raw_os_error() {
         Some(code) => nix::errno::Errno::from_raw(code).desc().to_lowercase(),
@@ -148,7 +149,7 @@ fn format_of(path: &Path) -> Option<Format> {
     }
 }
 
-/// The files of a path: itself, or the files of the directory in the order of their names.
+/// Expands a path to configuration files. A directory yields its files in lexical order.
 pub fn expand(path: &Path, forced: Option<Format>, warnings: &mut Vec<String>) -> Result<Vec<File>, ConfigError> {
     let failed = |error: std::io::Error| open_failed(path, &error);
     if !std::fs::metadata(path).map_err(failed)?.is_dir() {
@@ -169,7 +170,7 @@ pub fn expand(path: &Path, forced: Option<Format>, warnings: &mut Vec<String>) -
         }
         match forced.or_else(|| format_of(&path)) {
             Some(format) => files.push(File { path, format }),
-            // the environment of the unit, which the packages put beside the configuration
+            // The packages install the systemd environment file next to the configuration.
             None if path.extension().is_some_and(|extension| extension == "env") => {}
             None => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
@@ -180,7 +181,8 @@ pub fn expand(path: &Path, forced: Option<Format>, warnings: &mut Vec<String>) -
     Ok(files)
 }
 
-/// Parses and decodes one source: deprecated keys are moved, single services and checks join their lists.
+/// Parses and decodes one source. Moves deprecated keys, and appends `service` and `check` to their
+/// lists.
 pub fn parse(name: &str, data: &[u8], format: Format) -> Result<(Tree, Vec<String>), ConfigError> {
     let failed = |why: String| ConfigError(format!("failed to parse {name}: {why}"));
     let raw = match format {
@@ -202,11 +204,11 @@ pub fn parse(name: &str, data: &[u8], format: Format) -> Result<(Tree, Vec<Strin
     Ok((tree, warnings))
 }
 
-/// Old spellings of TLS versions in the old top-level key.
+/// Legacy TLS version names accepted by the deprecated top-level key.
 const TLS_VERSIONS: [(&str, &str); 4] =
     [("tls10", "TLSv1_0"), ("tls11", "TLSv1_1"), ("tls12", "TLSv1_2"), ("tls13", "TLSv1_3")];
 
-/// Moves deprecated keys to their new places; a value in the new place wins.
+/// Moves deprecated keys to their replacements. A value already set under the new key wins.
 fn replace_deprecated(tree: &mut Tree, warnings: &mut Vec<String>) {
     let tokens = match schema::find_path("acl.tokens").map(|key| key.kind) {
         Some(ValueType::Object(keys)) => keys,

@@ -1,10 +1,10 @@
-//! Sources to configurations: values, merge order, every refusal and every warning with its text.
+//! Tests of configuration loading: values, merge order, errors and warnings.
 
 use super::*;
 use std::fs;
 use tribune_types::{Cidr, GoDuration};
 
-/// Loads one text with a data directory in front.
+/// Loads `text` from a temporary file, and strips the directory from error messages.
 fn load_text(text: &str, format: Format) -> Result<Loaded, ConfigError> {
     let dir = tempfile::tempdir().expect("a directory");
     let name = if format == Format::Hcl { "t.hcl" } else { "t.json" };
@@ -26,7 +26,7 @@ fn config(text: &str) -> RuntimeConfig {
     loaded(text).config
 }
 
-/// The sample of issue 2.
+/// The sample configuration from issue 2.
 const SAMPLE: &str = r#"
 node_name = "192.168.1.164"
 server = true
@@ -182,7 +182,7 @@ fn json_and_hcl_of_the_same_services_are_equal() {
     assert_eq!((services.len(), services[0].service.port), (1, 6379));
 }
 
-/// Text and the error that refuses it; each text has a data directory.
+/// Invalid configurations and their expected errors. The test adds `data_dir` to each.
 const ERRORS: &[(&str, &str)] = &[
     (
         "server = \"true\"",
@@ -378,7 +378,7 @@ const ERRORS: &[(&str, &str)] = &[
     ),
     (
         "ui_config { metrics_proxy { add_headers = [{ name = \"a b\" value = \"c\" }] } }",
-        "ui_config.metrics_proxy.add_headers: \"a b\" cannot be a header, or not with this value",
+        "ui_config.metrics_proxy.add_headers: header \"a b\" has an invalid name or value",
     ),
     (
         "ui_config { dashboard_url_templates { web = \"javascript:alert(1)\" } }",
@@ -476,7 +476,7 @@ fn json_errors_have_gos_words_and_a_place() {
         ),
         (
             "{\"node_name\": null}",
-            "data_dir cannot be empty\nSay with data_dir or -data-dir where the agent keeps its state; 'agent -dev' keeps none.",
+            "data_dir cannot be empty\nSet data_dir or -data-dir to the directory for the agent's state, or use 'agent -dev' to run in memory.",
         ),
     ];
     for (text, expected) in cases {
@@ -486,7 +486,7 @@ fn json_errors_have_gos_words_and_a_place() {
 
 #[test]
 fn paths_that_cannot_be_read_are_named() {
-    let error = |load_: Load| load(&load_).expect_err("refused").0;
+    let error = |load_: Load| load(&load_).expect_err("an error").0;
     let of = |path: &Path| Load { files: vec![path.to_path_buf()], ..Load::default() };
     assert_eq!(
         error(of(Path::new("/nowhere/x.hcl"))),
@@ -530,7 +530,7 @@ fn warnings_have_the_words_of_the_reference() {
         ("server = true\nbootstrap_expect = 1", "BootstrapExpect is set to 1; this is the same as Bootstrap mode.".to_string()),
         ("telemetry { prefix_filter = [\"x\"] }", "Filter rule must begin with either '+' or '-': \"x\"".to_string()),
         ("datacenter = \"dc_1\"", "Datacenter : \"dc_1\" will not be PKI X.509 compatible due to invalid characters. Valid characters include lowercase alphanumeric characters with dashes in between.".to_string()),
-        ("enable_debug = true", "enable_debug = true has no effect: the agent makes no profiles of itself, `perf record` does (docs/operations.md)".to_string()),
+        ("enable_debug = true", "enable_debug = true has no effect: there are no pprof endpoints; use `perf record` instead (docs/operations.md)".to_string()),
         ("rpc { enable_streaming = true }", "rpc.enable_streaming = true has no effect when not running in server mode".to_string()),
     ];
     for (text, warning) in cases {
@@ -555,10 +555,10 @@ fn what_is_defined_twice_is_named_with_both_places() {
     );
     let loaded = load(&Load { dev: true, files: vec![dir.path().to_owned()], ..Load::default() }).expect("valid");
     let wanted = [
-        format!("service \"web\" is defined in {a} and in {b}: only the last definition counts"),
-        format!("check \"disk\" is defined in {b} and in {c}: only the last definition counts"),
-        format!("check \"alive\" is defined in {a} and in {c}: only the last definition counts"),
-        format!("check \"alive\" is defined twice in {c}: only the last definition counts"),
+        format!("service \"web\" is defined in {a} and in {b}: only the last definition is used"),
+        format!("check \"disk\" is defined in {b} and in {c}: only the last definition is used"),
+        format!("check \"alive\" is defined in {a} and in {c}: only the last definition is used"),
+        format!("check \"alive\" is defined twice in {c}: only the last definition is used"),
     ];
     assert_eq!(loaded.warnings, wanted);
 }
@@ -596,14 +596,14 @@ fn a_reload_changes_what_its_row_promises_and_names_the_others() {
     assert_eq!((next.raft.raft_trailing_logs, next.recursors.len()), (5, 0));
     assert_eq!(needs_restart, ["node_name", "ports.http"]);
     let again = next.reloaded(&new).expect("valid");
-    assert_eq!((again.config, again.needs_restart), (next, needs_restart), "it is still to be said");
+    assert_eq!((again.config, again.needs_restart), (next, needs_restart), "pending restarts are reported again");
 }
 
 #[test]
 fn a_word_that_does_not_exist_is_told_and_changes_nothing_at_a_reload() {
     let old = config("log_level = \"WARN\"");
     let new = config("log_level = \"loud\" acl { default_policy = \"maybe\" }");
-    let told: Vec<_> = new.refused.iter().map(|refused| (refused.path, refused.text.as_str())).collect();
+    let told: Vec<_> = new.refused.iter().map(|invalid| (invalid.path, invalid.text.as_str())).collect();
     let levels = "Invalid log level: loud. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]";
     assert_eq!(told, [("log_level", levels), ("acl.default_policy", "Unsupported default ACL policy: maybe")]);
     assert_eq!(old.reloaded(&new).expect("valid").config.log.log_level, LogLevel::Warn);
@@ -611,7 +611,7 @@ fn a_word_that_does_not_exist_is_told_and_changes_nothing_at_a_reload() {
 
 #[test]
 fn addresses_that_nobody_can_dial_are_refused() {
-    let refused = |hcl: &str| -> Vec<String> { config(hcl).refused.into_iter().map(|refused| refused.text).collect() };
+    let errors = |hcl: &str| -> Vec<String> { config(hcl).refused.into_iter().map(|invalid| invalid.text).collect() };
     for good in [
         r#"retry_join = ["a", "10.0.0.1", "10.0.0.1:1", "::1", "[::1]", "[::1]:1", "srv1.dc1/a.example:8302", ""]"#,
         r#"server = true primary_datacenter = "a" primary_gateways = ["gw.example:443", "[::1]:1"]"#,
@@ -620,9 +620,9 @@ fn addresses_that_nobody_can_dial_are_refused() {
         r#"telemetry { statsd_address = ":8125" statsite_address = "a:1" dogstatsd_addr = "unix:///run/dsd" }"#,
         r#"telemetry { dogstatsd_addr = "a" }"#,
     ] {
-        assert_eq!(refused(good), [""; 0], "{good}");
+        assert_eq!(errors(good), [""; 0], "{good}");
     }
-    let no = |key: &str, word: &str, form: &str| format!("{key}: {word:?} is no address to dial; it has to be {form}");
+    let no = |key: &str, word: &str, form: &str| format!("{key}: {word:?} is not a valid address; expected {form}");
     let cases = [
         (
             "server = true primary_datacenter = \"a\" primary_gateways = [\"gw\"]",
@@ -641,12 +641,12 @@ fn addresses_that_nobody_can_dial_are_refused() {
         ("telemetry { statsd_address = \"a\" }", no("telemetry.statsd_address", "a", "host:port")),
         (
             "retry_join = [\"provider=aws secret_access_key=x\"]",
-            "retry_join: this version does not ask clouds for addresses (provider=...); give IP addresses or DNS names"
+            "retry_join: cloud auto-join (provider=...) is not supported; use IP addresses or DNS names"
                 .into(),
         ),
     ];
     for (hcl, text) in cases {
-        assert_eq!(refused(hcl), [text], "{hcl}");
+        assert_eq!(errors(hcl), [text], "{hcl}");
     }
 }
 

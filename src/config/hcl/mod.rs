@@ -1,7 +1,8 @@
 //! HCL 1: scanner, parser and conversion to [`hcl::Value`].
 //!
-//! HCL 1 is not a subset of HCL 2: attributes may share a line, keys may be quoted, repeated keys merge, a block is a list
-//! of one object, and numbers may be octal. Messages and positions are those that operators know from the reference.
+//! HCL 1 is not a subset of HCL 2: attributes may share a line, keys may be quoted, repeated keys
+//! merge, a block is a list of one object, and numbers may be octal. Error messages and positions
+//! match Consul's.
 
 mod parser;
 mod scanner;
@@ -13,15 +14,15 @@ pub(super) use parser::{Repeated, already_set};
 use super::json;
 use std::fmt;
 
-/// Deepest nesting of lists and objects that is read.
+/// Maximum nesting depth of lists and objects.
 pub const MAX_DEPTH: usize = tribune_types::bounds::DOCUMENT_DEPTH;
 
-/// Line and column, both from 1; columns count characters.
+/// A position in the source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// Line.
+    /// Line number, starting at 1.
     pub line: usize,
-    /// Column.
+    /// Column in characters, starting at 1.
     pub column: usize,
 }
 
@@ -34,9 +35,9 @@ impl fmt::Display for Position {
 /// A syntax error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// Where, if the message belongs to one place.
+    /// The position of the error, if known.
     pub position: Option<Position>,
-    /// What.
+    /// Description of the error.
     pub message: String,
 }
 
@@ -74,11 +75,11 @@ pub fn parse(source: &[u8]) -> Result<hcl::Map<String, hcl::Value>, SyntaxError>
     value::object("root", items)
 }
 
-/// [`parse`] for a text that describes one thing, which begins with the argument `head`. What JSON leaves open stays null there,
-/// where [`parse`] gives an empty text: programs write it for lists and objects too.
+/// Parses a document that describes a single item, identified by the attribute `head`. Unlike
+/// [`parse`], it preserves JSON `null`, because tools also emit it for empty lists and objects.
 ///
 /// # Errors
-/// A syntax error, or a second `head`.
+/// Returns an error if the syntax is invalid or `head` appears twice.
 pub fn parse_one(source: &[u8], head: &str) -> Result<hcl::Map<String, hcl::Value>, SyntaxError> {
     let text = as_text(source)?;
     if is_json(text) {
@@ -88,7 +89,7 @@ pub fn parse_one(source: &[u8], head: &str) -> Result<hcl::Map<String, hcl::Valu
     let items = parser::parse(&text, Repeated::Allowed)?;
     let is_head = |item: &&parser::Item<'_>| item.keys[0].text.trim_matches('"').eq_ignore_ascii_case(head);
     if let Some(second) = items.iter().filter(is_head).nth(1) {
-        let message = format!("a second {head} begins here; write each into a file of its own");
+        let message = format!("a second {head} begins here; put each in a separate file");
         return Err(SyntaxError::at(second.keys[0].position, message));
     }
     value::object("root", items)

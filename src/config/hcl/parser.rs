@@ -1,4 +1,4 @@
-//! Tokens to items: keys with a literal, a list or an object.
+//! HCL 1 parser. Turns tokens into items, each with keys and a literal, list or object.
 
 use super::scanner::{Scanner, Token, TokenKind};
 use super::{MAX_DEPTH, Position, SyntaxError};
@@ -10,7 +10,7 @@ pub struct Item<'a> {
     pub value: Node<'a>,
 }
 
-/// A value with its place.
+/// A value with its source position.
 pub enum Node<'a> {
     Literal(Token<'a>),
     List(Position, Vec<Node<'a>>),
@@ -26,16 +26,16 @@ impl Node<'_> {
     }
 }
 
-/// What becomes of an argument that is set twice in one object.
+/// How to handle an attribute that is set twice in one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeated {
-    /// Both items are kept.
+    /// Keep both items.
     Allowed,
-    /// An error.
+    /// Return an error.
     Refused,
 }
 
-/// Parses a whole text.
+/// Parses a whole document.
 pub fn parse(source: &str, repeated: Repeated) -> Result<Vec<Item<'_>>, SyntaxError> {
     let scanner = Scanner::new(source);
     let start = Token { kind: TokenKind::Eof, position: Position::default(), text: "" };
@@ -45,16 +45,16 @@ pub fn parse(source: &str, repeated: Repeated) -> Result<Vec<Item<'_>>, SyntaxEr
 struct Parser<'a> {
     scanner: Scanner<'a>,
     current: Token<'a>,
-    /// The current token is to be read again.
+    /// Whether the current token was pushed back and must be read again.
     pending: bool,
     depth: usize,
     repeated: Repeated,
 }
 
-/// What `keys` found after the keys.
+/// What follows the keys of an item.
 enum After {
     Value,
-    /// The text ended; legal when there are no keys.
+    /// End of input, which is valid only if there were no keys.
     End,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Parser<'a> {
         self.pending = true;
     }
 
-    /// Items up to the end of the text, or up to `}` inside an object.
+    /// Parses items up to the end of input, or up to `}` inside an object.
     fn items(&mut self, inside: bool) -> Result<Vec<Item<'a>>, SyntaxError> {
         let mut items = Vec::new();
         let mut assigned = HashSet::new();
@@ -97,8 +97,8 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// One item, and whether it is an assignment; `None` at the end of the text, also after `key =` (the reference drops such
-    /// a key).
+    /// Parses one item and reports whether it is an assignment. Returns `None` at the end of input,
+    /// even after `key =`, because Consul drops such a key.
     fn item(&mut self) -> Result<Option<(Item<'a>, bool)>, SyntaxError> {
         let mut keys = Vec::new();
         if let After::End = self.keys(&mut keys)? {
@@ -152,7 +152,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The value after `=`; `None` at the end of the text.
+    /// Parses the value after `=`. Returns `None` at the end of input.
     fn value(&mut self) -> Result<Option<Node<'a>>, SyntaxError> {
         let token = self.scan()?;
         Ok(Some(match token.kind {
@@ -231,7 +231,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// The error of an argument that is set twice.
+/// Returns the error for an attribute that is set twice.
 pub fn already_set(key: &str, position: Position) -> SyntaxError {
     let key = tribune_types::go_quote(key);
     SyntaxError::plain(format!(

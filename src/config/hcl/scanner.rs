@@ -1,8 +1,8 @@
-//! Text to tokens.
+//! HCL 1 lexer.
 
 use super::{Position, SyntaxError};
 
-/// Kind of a token; the names appear in messages.
+/// The type of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
     Eof,
@@ -24,7 +24,7 @@ pub enum TokenKind {
 }
 
 impl TokenKind {
-    /// The reference's name of the kind.
+    /// Returns the name used in Consul's error messages.
     pub fn name(self) -> &'static str {
         match self {
             TokenKind::Eof => "EOF",
@@ -47,8 +47,8 @@ impl TokenKind {
     }
 }
 
-/// A token and the source text that it covers. That may be a secret, so that neither tokens nor what is made of them have a
-/// `Debug` form; a [`Tree`](super::tree::Tree) has one that hides values.
+/// A token and its source text. The text may be a secret, so tokens and parser nodes do not
+/// implement `Debug`. [`Tree`](super::tree::Tree) has one that redacts values.
 #[derive(Clone, Copy)]
 pub struct Token<'a> {
     pub kind: TokenKind,
@@ -73,14 +73,15 @@ impl<'a> Scanner<'a> {
         self.source[self.offset..].chars().next()
     }
 
-    /// Position of the next character, which the end of the text has too.
+    /// Returns the position of the next character, or of the end of input.
     fn next_position(&self) -> Position {
         Position { line: self.line, column: self.column + 1 }
     }
 
     fn bump(&mut self) -> Option<char> {
         let Some(c) = self.peek() else {
-            // Every look past the end counts as a column; messages about the end show it.
+            // Each read past the end advances the column, which matches Consul's EOF error
+            // positions.
             self.column += 1;
             return None;
         };
@@ -100,7 +101,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The next token that is not a comment.
+    /// Returns the next token, skipping comments.
     pub fn next(&mut self) -> Result<Token<'a>, SyntaxError> {
         loop {
             self.take_while(|c| matches!(c, ' ' | '\t' | '\n' | '\r'));
@@ -166,7 +167,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// A word or number that ends with the text has looked once past the end.
+    /// Advances the column if an identifier or number ends the input, as Consul's scanner does.
     fn look_past_end(&mut self) {
         if self.peek().is_none() {
             self.bump();
@@ -222,7 +223,7 @@ impl<'a> Scanner<'a> {
         Ok(kind)
     }
 
-    /// Digits and an exponent, after the point.
+    /// Scans the digits and exponent after a decimal point.
     fn fraction(&mut self) {
         self.take_while(|c| c.is_ascii_digit());
         if self.peek().is_some_and(|c| matches!(c, 'e' | 'E')) {

@@ -1,10 +1,10 @@
-//! Inputs with the values and messages of HCL 1.
+//! Table tests of HCL 1 values and error messages.
 
 use super::*;
 use proptest::prelude::*;
 use serde_json::Value;
 
-/// Text and the value that it gives, as JSON.
+/// Inputs and their expected values as JSON.
 const VALUES: &[(&str, &str)] = &[
     ("a = 1", r#"{"a":1}"#),
     ("a=1", r#"{"a":1}"#),
@@ -117,7 +117,7 @@ const VALUES: &[(&str, &str)] = &[
     ("a=1\n,b=2", r#"{"a":1,"b":2}"#),
 ];
 
-/// Text and the message that refuses it.
+/// Invalid inputs and their expected error messages.
 const ERRORS: &[(&str, &str)] = &[
     ("ports { dns = 8600", "At 1:22: object expected closing RBRACE got: EOF"),
     (" http = 8500 }", "At 1:14: expected: IDENT | STRING | ASSIGN | LBRACE got: RBRACE"),
@@ -219,7 +219,7 @@ const ERRORS: &[(&str, &str)] = &[
     ("a={b=1,,c=2}", "At 1:8: expected: IDENT | STRING | ASSIGN | LBRACE got: COMMA"),
 ];
 
-/// Whole floats and integers are the same number here.
+/// Converts all numbers to floats, so that `1` and `1.0` compare equal.
 fn numbers_as_floats(value: Value) -> Value {
     match value {
         Value::Number(number) => number.as_f64().map_or(Value::Null, Value::from),

@@ -1,4 +1,4 @@
-//! A parsed text before it is shaped into values: for decoders that show places and tell blocks from assignments.
+//! HCL syntax tree, for decoders that report positions or distinguish blocks from assignments.
 
 use super::parser::{self, Item, Node, Repeated};
 use super::scanner::TokenKind;
@@ -7,19 +7,19 @@ use crate::json;
 use std::fmt;
 use tribune_types::secret::hidden;
 
-/// A value with its place. Values that came from JSON have none.
+/// A value with its source position. Values from JSON have no position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
-    /// Where it begins.
+    /// Position where the value starts.
     pub place: SourcePosition,
-    /// What it is.
+    /// The value's type and contents.
     pub kind: TreeKind,
 }
 
-/// The forms of a value. A text may be a secret: `Debug` tells its length alone.
+/// The type and contents of a value. A string may be a secret, so `Debug` shows only its length.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 pub enum TreeKind {
-    /// A string, or a number as it was written; JSON's `null` is empty.
+    /// A string, or a number as written. JSON `null` becomes an empty string.
     #[debug("Text({}, {} bytes)", hidden(_0), _0.len())]
     Text(String),
     /// `true` or `false`.
@@ -33,15 +33,15 @@ pub enum TreeKind {
 /// One assignment or block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Key and labels; at least one.
+    /// The key followed by any block labels. Never empty.
     pub keys: Vec<String>,
-    /// Where it begins.
+    /// Position where the entry starts.
     pub place: SourcePosition,
-    /// What it holds.
+    /// The assigned value or block body.
     pub value: Tree,
 }
 
-/// A position, if there is one.
+/// An optional position, displayed as `-` if absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourcePosition(pub Option<Position>);
 
@@ -57,13 +57,13 @@ impl fmt::Display for SourcePosition {
 /// Parses HCL 1, or JSON when the text starts with `{`. An argument that is set twice in one object is an error.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// Returns the first syntax error.
 pub fn parse(source: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
     let text = as_text(source)?;
     if is_json(text) {
         return Ok(match from_json(json::parse_unique(text)?).kind {
             TreeKind::Object(entries) => entries,
-            _ => unreachable!("the text begins with a brace"),
+            _ => unreachable!("the input begins with a brace"),
         });
     }
     let text = text.replace("\r\n", "\n");

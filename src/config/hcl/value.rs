@@ -1,11 +1,12 @@
-//! Items to values: labels become nested objects, repeated keys merge, literals get their type.
+//! Converts parsed items to values. Labels become nested objects, repeated keys merge, and literals
+//! are typed.
 
 use super::SyntaxError;
 use super::parser::{Item, Node};
 use super::scanner::{Token, TokenKind};
 use hcl::{Map, Value};
 
-/// Builds one object. `name` is the path that messages show.
+/// Builds an object from items. `name` is its path in error messages.
 pub fn object(name: &str, items: Vec<Item<'_>>) -> Result<Map<String, Value>, SyntaxError> {
     let mut map = Map::new();
     for item in items {
@@ -39,7 +40,7 @@ pub fn object(name: &str, items: Vec<Item<'_>>) -> Result<Map<String, Value>, Sy
     Ok(map)
 }
 
-/// The reference's name of a node's type, which its messages show.
+/// Returns the Go type name that Consul's error messages use for a node.
 fn node_type(node: &Node<'_>) -> &'static str {
     match node {
         Node::Literal(_) => "*ast.LiteralType",
@@ -75,12 +76,12 @@ fn literal(token: &Token<'_>) -> Result<Value, SyntaxError> {
     }
 }
 
-/// The text of a quoted literal or a heredoc.
+/// Returns the contents of a quoted string or heredoc.
 pub fn text(token: &Token<'_>) -> Result<String, SyntaxError> {
     if token.kind == TokenKind::Heredoc { Ok(heredoc(token.text)) } else { unquote(token) }
 }
 
-/// Go's `strconv.ParseInt(text, 0, 64)` for what the scanner lets through.
+/// Parses a scanned integer like Go's `strconv.ParseInt(text, 0, 64)`.
 fn integer(text: &str) -> Result<i64, String> {
     let fail = |why: &str| format!("strconv.ParseInt: parsing {text:?}: {why}");
     let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
@@ -101,7 +102,7 @@ fn float(text: &str) -> Result<f64, String> {
     if number.is_infinite() { Err(fail("value out of range")) } else { Ok(number) }
 }
 
-/// The text between the anchors; `<<-` removes the indentation of the closing anchor if every line has it.
+/// Returns a heredoc's body. `<<-` strips the closing anchor's indentation if every line has it.
 fn heredoc(text: &str) -> String {
     let (head, rest) = text.split_once('\n').expect("the scanner ends the anchor with a newline");
     let body = rest.strip_suffix('\n').unwrap_or(rest);
@@ -117,7 +118,7 @@ fn heredoc(text: &str) -> String {
     stripped.unwrap_or_else(|| lines.to_string())
 }
 
-/// The text of a quoted literal; `${...}` is left alone.
+/// Unescapes a quoted string, leaving `${...}` unchanged.
 fn unquote(token: &Token<'_>) -> Result<String, SyntaxError> {
     let invalid = || SyntaxError::at(token.position, "invalid syntax in string");
     let inner = token.text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).ok_or_else(invalid)?;
@@ -158,7 +159,7 @@ enum Escape {
     Byte(u8),
 }
 
-/// What follows a backslash.
+/// Parses the escape sequence after a backslash.
 fn escape(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Escape> {
     let rune = |code: u32| Escape::Char(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER));
     let first = chars.next()?;
@@ -182,7 +183,8 @@ fn escape(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Escape
     })
 }
 
-/// Reads a JSON object as HCL shapes it: objects under keys are lists of one, null is empty text.
+/// Reshapes a JSON object as HCL would: nested objects become one-element lists, and `null` becomes
+/// an empty string.
 pub fn from_json(object: Map<String, Value>) -> Map<String, Value> {
     fn shape(value: Value, in_list: bool) -> Value {
         match value {

@@ -1,4 +1,5 @@
-//! Rules over the whole configuration, each with the reference's text, and the warnings (`spec/agent-config.md` 2-4, 7).
+//! Validation rules and warnings for the merged configuration, with Consul's messages
+//! (`spec/agent-config.md` 2-4, 7).
 
 mod tls;
 mod warnings;
@@ -19,7 +20,7 @@ fn fail(text: impl Into<String>) -> Outcome {
     Err(ConfigError(text.into()))
 }
 
-/// What a rule looks at.
+/// The input to a validation rule.
 struct Case<'a> {
     config: &'a RuntimeConfig,
     r: &'a Reader<'a>,
@@ -43,7 +44,8 @@ const RULES: [fn(&Case<'_>) -> Outcome; 14] = [
     features,
 ];
 
-/// Checks all rules, then reports the errors of single values, then checks services and checks; adds the warnings.
+/// Validates the configuration and appends warnings. Errors are reported in this order: rules,
+/// individual values, then service and check definitions.
 pub fn check(config: &RuntimeConfig, errors: Vec<String>, warnings: &mut Vec<String>) -> Outcome {
     let case = Case { config, r: &Reader::new(&config.origin.tree) };
     RULES.iter().try_for_each(|rule| rule(&case))?;
@@ -112,7 +114,7 @@ fn limits(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-/// The audit log is not started by halves: what cannot be done is refused.
+/// Rejects unsupported audit settings, so that the audit log is never partially enabled.
 fn audit(case: &Case<'_>) -> Outcome {
     const KNOWN: [(&str, &str); 3] = [("type", "file"), ("format", "json"), ("delivery_guarantee", "best-effort")];
     let sinks = case.r.object("audit.sink");
@@ -125,7 +127,7 @@ fn audit(case: &Case<'_>) -> Outcome {
         for (key, known) in KNOWN {
             let value = inner.text(key);
             if value != known && (inner.is_set(key) || key == "type") {
-                return fail(format!("audit.sink[{name:?}].{key}: invalid value {value:?}, it can only be {known:?}"));
+                return fail(format!("audit.sink[{name:?}].{key}: invalid value {value:?}, must be {known:?}"));
             }
         }
         if inner.text("path").is_empty() {
@@ -201,7 +203,7 @@ fn ui(case: &Case<'_>) -> Outcome {
         |(name, value): &&(String, String)| !validate::is_header_name(name) || value.contains(char::is_control);
     if let Some((name, _)) = proxy.add_headers.iter().find(is_wrong) {
         return fail(format!(
-            "ui_config.metrics_proxy.add_headers: {name:?} cannot be a header, or not with this value"
+            "ui_config.metrics_proxy.add_headers: header {name:?} has an invalid name or value"
         ));
     }
     if let Some(url) = ui.dashboard_url_templates.values().find(|url| !is_web(url)) {
@@ -218,7 +220,7 @@ fn data_dir(case: &Case<'_>) -> Outcome {
     }
     let Some(path) = &case.config.data_dir else {
         return fail(
-            "data_dir cannot be empty\nSay with data_dir or -data-dir where the agent keeps its state; 'agent -dev' keeps none.",
+            "data_dir cannot be empty\nSet data_dir or -data-dir to the directory for the agent's state, or use 'agent -dev' to run in memory.",
         );
     };
     match std::fs::metadata(path) {
@@ -370,7 +372,7 @@ fn collisions(case: &Case<'_>) -> Outcome {
 
 fn required_ports(case: &Case<'_>) -> Outcome {
     let ports = &case.config.ports;
-    // A port that is no port is reported with the other values, not as missing.
+    // An out-of-range port is reported as an invalid value, not as missing.
     let missing = |name: &str, port: i32| port <= 0 && case.r.int(&format!("ports.{name}")) <= 0;
     if missing("server", ports.server) {
         return fail("server-port must be greater than zero");
@@ -420,7 +422,8 @@ fn features(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-/// A mistyped id must not found a cluster with another one: that stays for ever.
+/// Validates `cluster_id`. A typo must not create a cluster with a different ID, because the ID is
+/// permanent.
 fn cluster_id(ca_config: Option<&Value>) -> Outcome {
     match ca_config.and_then(|config| config.get("cluster_id")) {
         Some(Value::String(id)) if validate::check_uuid(id).is_err() => {
@@ -473,7 +476,7 @@ fn definitions(case: &Case<'_>) -> Outcome {
     config.watches.iter().try_for_each(watch)
 }
 
-/// Kinds of watches that an agent runs.
+/// Watch types allowed in the agent configuration.
 const WATCH_TYPES: [&str; 8] = ["key", "keyprefix", "services", "nodes", "service", "checks", "event", "agent_service"];
 
 fn watch(plan: &decode::Tree) -> Outcome {

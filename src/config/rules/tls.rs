@@ -1,10 +1,10 @@
-//! Rules of the `tls` block (`spec/acl-and-tls.md`).
+//! Validation of the `tls` block (`spec/acl-and-tls.md`).
 
 use super::{Case, Outcome, fail};
 use crate::reader::Reader;
 use tribune_tls::settings as tls;
 
-/// The `tls` block.
+/// Validates the `tls` block.
 pub fn blocks(case: &Case<'_>) -> Outcome {
     let r = case.r;
     if r.is_set("tls.grpc.verify_outgoing") {
@@ -44,7 +44,7 @@ pub fn blocks(case: &Case<'_>) -> Outcome {
     Ok(())
 }
 
-/// The names of a list of cipher suites.
+/// Splits a comma-separated list of cipher suites.
 fn suite_names(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|name| !name.is_empty())
 }
@@ -55,22 +55,22 @@ fn cipher_suites(key: &str, list: &str) -> Outcome {
     }
     let spoken = |name| tls::suite(name).flatten().is_some();
     if suite_names(list).next().is_some() && !suite_names(list).any(spoken) {
-        return fail(format!("{key}: none of these cipher suites is spoken; add one with GCM or CHACHA20"));
+        return fail(format!("{key}: none of these cipher suites is supported; add one with GCM or CHACHA20"));
     }
     Ok(())
 }
 
-/// What a configuration asks of TLS that is not done: versions before 1.2 and suites with CBC.
+/// Warns about unsupported TLS settings: versions before 1.2 and CBC cipher suites.
 pub fn warnings(r: &Reader<'_>, warn: &mut impl FnMut(String)) {
     for protocol in ["defaults", "internal_rpc", "https", "grpc"] {
         let key = format!("tls.{protocol}.tls_min_version");
         let version = r.text(&key);
         if matches!(version.as_str(), "TLSv1_0" | "TLSv1_1") {
-            warn(format!("{key}: versions before TLSv1_2 are never spoken; {version} is taken as TLSv1_2"));
+            warn(format!("{key}: versions before TLSv1_2 are not supported; {version} is treated as TLSv1_2"));
         }
         let key = format!("tls.{protocol}.tls_cipher_suites");
         for name in suite_names(&r.text(&key)).filter(|name| tls::suite(name) == Some(None)) {
-            warn(format!("{key}: {name} is not spoken and left out"));
+            warn(format!("{key}: {name} is not supported and will be ignored"));
         }
     }
 }

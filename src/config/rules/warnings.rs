@@ -1,15 +1,15 @@
-//! What is odd in a configuration and still accepted.
+//! Warnings about configurations that are valid but questionable.
 
 use super::Case;
 
 const DEPLOYMENT_TABLE: &str = "See https://developer.hashicorp.com/docs/internals/consensus.html#deployment-table";
 
-/// True for a name that DNS cannot carry because of its characters.
+/// Returns whether a name contains characters that are invalid in a DNS label.
 fn not_dns(name: &str) -> bool {
     !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
-/// Adds what a configuration should be told and is not refused for.
+/// Appends all warnings for the configuration.
 pub fn add(case: &Case<'_>, warnings: &mut Vec<String>) {
     let (config, r) = (case.config, case.r);
     let mut warn = |text: String| warnings.push(text);
@@ -54,7 +54,7 @@ pub fn add(case: &Case<'_>, warnings: &mut Vec<String>) {
     }
     if r.bool("enable_debug") && !config.dev_mode {
         warn(
-            "enable_debug = true has no effect: the agent makes no profiles of itself, `perf record` does (docs/operations.md)"
+            "enable_debug = true has no effect: there are no pprof endpoints; use `perf record` instead (docs/operations.md)"
                 .to_string(),
         );
     }

@@ -1,85 +1,87 @@
-//! `acl` (`spec/agent-config.md` 3.2).
+//! The `acl` block (`spec/agent-config.md` 3.2).
 
 use super::old;
-use crate::setting::{settings, words};
+use crate::setting::{settings, enum_setting};
 use tribune_types::GoDuration;
 use tribune_types::secret::hidden;
 
-words! {
-    /// What is decided where no rule speaks.
+enum_setting! {
+    /// The decision when no ACL rule matches.
     DefaultPolicy by eq {
-        /// Everything but the ACL system is allowed.
+        /// Allow everything except ACL management.
         #[default]
         Allow = "allow",
-        /// Nothing is.
+        /// Deny everything.
         Deny = "deny",
     }
 }
 
-words! {
-    /// What holds while the servers that know a token cannot be reached (`spec/acl-and-tls.md` 5.4).
+enum_setting! {
+    /// The behavior when a token cannot be resolved because the servers are unreachable
+    /// (`spec/acl-and-tls.md` 5.4).
     DownPolicy by eq {
-        /// Everything but the ACL system is allowed.
+        /// Allow everything except ACL management.
         Allow = "allow",
-        /// Nothing is.
+        /// Deny everything.
         Deny = "deny",
-        /// What was known before; the default policy where nothing was.
+        /// Use expired cache entries, or the default policy if there are none.
         #[default]
         ExtendCache = "extend-cache",
-        /// As before, without waiting for an answer first.
+        /// Like `extend-cache`, but refresh expired entries in the background instead of waiting.
         AsyncCache = "async-cache",
     }
 }
 
 settings! {
-    /// `acl`.
+    /// The `acl` block.
     AclConfig {
-        /// Requests need tokens.
+        /// Enable ACLs.
         enabled: bool, Restart, "ACLsEnabled";
-        /// What is decided where no rule speaks.
+        /// The decision when no ACL rule matches.
         default_policy: DefaultPolicy = "allow", Restart, "ACLDefaultPolicy";
-        /// What holds while the servers that know a token cannot be reached.
+        /// The behavior when a token cannot be resolved because the servers are unreachable.
         down_policy: DownPolicy = "extend-cache", Restart, "ACLDownPolicy";
-        /// How long another server is believed about a policy.
+        /// How long policies fetched from a server are cached.
         policy_ttl: GoDuration = "30s", Restart, "ACLPolicyTTL";
-        /// The same for tokens.
+        /// How long tokens fetched from a server are cached.
         token_ttl: GoDuration = "30s", Restart;
-        /// The same for roles.
+        /// How long roles fetched from a server are cached.
         role_ttl: GoDuration = "0s", Restart, "ACLRoleTTL";
-        /// Listing keys needs the permission `list`.
+        /// Require the `list` permission to list keys.
         enable_key_list_policy: bool, Restart, "ACLEnableKeyListPolicy";
-        /// Tokens that are set through the API are kept on disk.
+        /// Persist agent tokens set through the API to disk.
         enable_token_persistence: bool, Restart, "ACLEnableTokenPersistence";
-        /// A secondary datacenter keeps copies of the global tokens.
+        /// Replicate global tokens to this secondary datacenter.
         enable_token_replication: bool, Restart;
-        /// Secrets.
+        /// Tokens that the agent uses.
         tokens: AclTokens, Block;
     }
     with old::ACL
 }
 
 settings! {
-    /// `acl.tokens`.
+    /// The `acl.tokens` block.
     AclTokens {
-        /// Secret of the first management token, which the leader creates.
+        /// Secret ID of the initial management token, which the leader creates.
         #[debug("{}", hidden(initial_management))]
         initial_management: String, Restart;
-        /// For the agent's own work.
+        /// Token for the agent's internal operations.
         #[debug("{}", hidden(agent))]
         agent: String, Reload;
-        /// Lets its holder look at this agent while no server answers.
+        /// Token that grants access to this agent's endpoints even when the servers are
+        /// unreachable.
         #[debug("{}", hidden(agent_recovery))]
         agent_recovery: String, Reload;
-        /// For requests without a token.
+        /// Token for requests that do not provide one.
         #[debug("{}", hidden(default))]
         default: String, Reload;
-        /// For copies from the primary datacenter.
+        /// Token for replication from the primary datacenter.
         #[debug("{}", hidden(replication))]
         replication: String, Reload;
-        /// Registers the services and checks of configuration files.
+        /// Token for registering the services and checks defined in configuration files.
         #[debug("{}", hidden(config_file_service_registration))]
         config_file_service_registration: String, Reload;
-        /// For DNS; without it `default` is.
+        /// Token for DNS queries. Defaults to `acl.tokens.default`.
         #[debug("{}", hidden(dns))]
         dns: String, Reload;
     }

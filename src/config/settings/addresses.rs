@@ -1,21 +1,21 @@
-//! `ports`, `addresses` and `unix_sockets` (`spec/agent-config.md` 2).
+//! The `ports`, `addresses` and `unix_sockets` blocks (`spec/agent-config.md` 2).
 
 use crate::setting::{Key, rows, settings};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Where a listener listens.
+/// The address of a listener.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ListenAddr {
     /// TCP (and UDP for DNS).
     Ip(SocketAddr),
-    /// A unix socket; an existing file is replaced.
+    /// A Unix socket. An existing file at the path is replaced.
     Unix(PathBuf),
 }
 
 impl ListenAddr {
-    /// The IP address and port, unless it is a unix socket.
+    /// Returns the IP address and port, or `None` for a Unix socket.
     pub fn ip(&self) -> Option<SocketAddr> {
         match self {
             ListenAddr::Ip(address) => Some(*address),
@@ -34,63 +34,65 @@ impl fmt::Display for ListenAddr {
 }
 
 settings! {
-    /// `ports`: numbers; 0 or less means that the listener is off.
+    /// The `ports` block. A port of 0 or less disables the listener.
     Ports {
-        /// DNS, UDP and TCP.
+        /// DNS port (UDP and TCP).
         dns: i32 = 8600, Restart;
-        /// HTTP API.
+        /// HTTP API port.
         http: i32 = 8500, Restart;
-        /// HTTPS API.
+        /// HTTPS API port.
         https: i32 = -1, Restart;
-        /// Plaintext gRPC, on which Envoys get their configuration; 8502 with `-dev`.
+        /// Plaintext gRPC port, which serves xDS to Envoy. Defaults to 8502 with `-dev`.
         grpc: i32 = -1, Restart;
-        /// gRPC over TLS, 8503 on servers: other clusters find them there, and Envoys if it has a certificate (`tls.grpc`).
+        /// gRPC TLS port, used by peered clusters, and by Envoy if `tls.grpc` has a certificate.
+        /// Defaults to 8503 on servers.
         grpc_tls: i32, Restart;
-        /// LAN gossip.
+        /// LAN gossip port.
         serf_lan: i32 = 8301, Restart;
-        /// WAN gossip; -1 keeps a server out of it.
+        /// WAN gossip port. -1 disables WAN gossip.
         serf_wan: i32 = 8302, Restart;
-        /// Calls between agents and servers.
+        /// Server RPC port.
         server: i32 = 8300, Restart;
-        /// First port that is given to a sidecar.
+        /// Lowest port assigned automatically to a sidecar.
         sidecar_min_port: i32 = 21000, Restart, "ConnectSidecarMinPort";
-        /// Last port that is given to a sidecar.
+        /// Highest port assigned automatically to a sidecar.
         sidecar_max_port: i32 = 21255, Restart, "ConnectSidecarMaxPort";
-        /// First port for checks that a proxy exposes.
+        /// Lowest port assigned to a check exposed through a proxy.
         expose_min_port: i32 = 21500, Restart, "ExposeMinPort";
-        /// Last port for checks that a proxy exposes.
+        /// Highest port assigned to a check exposed through a proxy.
         expose_max_port: i32 = 21755, Restart, "ExposeMaxPort";
     }
     keys {
-        /// First port of proxies of old.
+        /// Lowest port for Consul's former managed proxies.
         "proxy_min_port": Int = 20000, Unused;
-        /// Last port of proxies of old.
+        /// Highest port for Consul's former managed proxies.
         "proxy_max_port": Int = 20255, Unused;
     }
 }
 
-/// `addresses`: listeners with addresses of their own.
+/// The `addresses` block, which overrides `client_addr` per listener.
 pub(crate) const ADDRESSES: &[Key] = rows! {
-    /// IP addresses for DNS, separated by spaces; `client_addr` unless set.
+    /// Space-separated bind addresses for DNS. Defaults to `client_addr`.
     "dns": Text, Restart;
-    /// The same for HTTP; also `unix:///path`.
+    /// Space-separated bind addresses for HTTP, or `unix:///path`. Defaults to `client_addr`.
     "http": Text, Restart;
-    /// The same for HTTPS.
+    /// Space-separated bind addresses for HTTPS, or `unix:///path`. Defaults to `client_addr`.
     "https": Text, Restart;
-    /// The same for gRPC.
+    /// Space-separated bind addresses for gRPC, or `unix:///path`. Defaults to `client_addr`.
     "grpc": Text, Restart;
-    /// The same for gRPC over TLS.
+    /// Space-separated bind addresses for gRPC over TLS, or `unix:///path`. Defaults to
+    /// `client_addr`.
     "grpc_tls": Text, Restart;
 };
 
 settings! {
-    /// `unix_sockets`: ownership and mode; empty text leaves them as the system makes them.
+    /// The `unix_sockets` block. An empty value leaves the system default.
     UnixSockets {
-        /// Name or id of the user who owns unix sockets.
+        /// Name or ID of the user that owns Unix sockets.
         user: String, Restart, "UnixSocketUser";
-        /// Name or id of their group.
+        /// Name or ID of the group that owns Unix sockets.
         group: String, Restart, "UnixSocketGroup";
-        /// Their mode, octal.
+        /// File mode of Unix sockets, in octal.
         mode: String, Restart, "UnixSocketMode";
     }
 }

@@ -1,60 +1,60 @@
-//! `audit` (`docs/audit.md`).
+//! The `audit` block (`docs/audit.md`).
 
 use crate::setting::{Key, rows, settings};
 use tribune_types::GoDuration;
 
 settings! {
-    /// `audit`.
+    /// The `audit` block.
     AuditConfig {
-        /// Operations are written to the sinks.
+        /// Enable the audit log.
         enabled: bool, Reload;
-        /// Those that arrive at the server port as well.
+        /// Also log operations that arrive on the RPC port.
         rpc_enabled: bool = true, Reload;
-        /// Those that change nothing as well.
+        /// Also log read-only operations.
         include_reads: bool, Reload;
     }
     keys {
-        /// Files, by name: [audit.md](audit.md).
+        /// Named audit log files. See [audit.md](audit.md).
         "sink": ObjectMap(SINK), Reload;
     }
-    made {
-        /// The files, by name.
+    derived {
+        /// The parsed `audit.sink` blocks.
         sinks: Vec<AuditSink>;
     }
 }
 
 const SINK: &[Key] = rows! {
-    /// `file`.
+    /// Sink type. Must be `file`.
     "type": Text, Reload;
-    /// `json`.
+    /// Record format. Must be `json`.
     "format": Text, Reload;
-    /// The file, or a directory that ends in `/`.
+    /// Path of the log file, or a directory if it ends in `/`.
     "path": Text, Reload;
-    /// `best-effort`.
+    /// Must be `best-effort`.
     "delivery_guarantee": Text, Reload;
-    /// Permissions of the file, octal.
+    /// File mode, in octal.
     "mode": Text = "0600", Reload;
-    /// Age at which it is rotated.
+    /// Age at which the file is rotated.
     "rotate_duration": Text = "24h", Reload;
-    /// Size at which it is rotated.
+    /// Size in bytes at which the file is rotated.
     "rotate_bytes": Int, Reload;
-    /// Rotated files to keep: 0 all, negative none.
+    /// Number of rotated files to keep. 0 keeps all and a negative value keeps none.
     "rotate_max_files": Int, Reload;
 };
 
-/// `audit.sink`.
+/// One `audit.sink` block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditSink {
     /// Label of the block.
     pub name: String,
-    /// The file.
+    /// Path of the log file.
     pub path: String,
-    /// Its permissions.
+    /// File mode.
     pub mode: u32,
-    /// Age at which it is rotated; zero for never.
+    /// Age at which the file is rotated. Zero disables this.
     pub rotate_duration: GoDuration,
-    /// Size at which it is rotated; 0 for never.
+    /// Size in bytes at which the file is rotated. 0 disables this.
     pub rotate_bytes: u64,
-    /// Rotated files to keep: 0 all, negative none.
+    /// Number of rotated files to keep. 0 keeps all and a negative value keeps none.
     pub rotate_max_files: i64,
 }

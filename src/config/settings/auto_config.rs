@@ -1,4 +1,4 @@
-//! `auto_encrypt` and `auto_config` (`spec/acl-and-tls.md` 16, 17).
+//! The `auto_encrypt` and `auto_config` blocks (`spec/acl-and-tls.md` 16, 17).
 
 use crate::setting::settings;
 use std::collections::BTreeMap;
@@ -7,102 +7,102 @@ use tribune_types::GoDuration;
 use tribune_types::secret::hidden;
 
 settings! {
-    /// `auto_encrypt`.
+    /// The `auto_encrypt` block.
     AutoEncrypt {
-        /// A client agent asks the servers for a certificate.
+        /// On a client agent, request a TLS certificate from the servers.
         tls: bool, Restart;
-        /// A server signs for those who ask.
+        /// On a server, issue TLS certificates to client agents.
         allow_tls: bool, Restart;
-        /// Further DNS names of the certificate.
+        /// Additional DNS SANs for the certificate.
         dns_san: Vec<String>, Restart;
     }
     keys {
-        /// Further addresses of the certificate.
+        /// Additional IP SANs for the certificate.
         "ip_san": Texts, Restart;
     }
-    made {
-        /// Further addresses of the certificate.
+    derived {
+        /// The parsed IP SANs.
         ip_san: Vec<IpAddr>;
     }
 }
 
 settings! {
-    /// `auto_config`.
+    /// The `auto_config` block.
     AutoConfig {
-        /// A client agent asks the servers for its configuration.
+        /// On a client agent, request the configuration from the servers.
         enabled: bool, Restart;
-        /// What it proves itself with: a JSON web token; `CONSUL_INTRO_TOKEN` wins.
+        /// JWT that authorizes the request. `CONSUL_INTRO_TOKEN` takes precedence.
         #[debug("{}", hidden(intro_token))]
         intro_token: String, Restart;
-        /// File that holds the token.
+        /// File that contains the intro token.
         intro_token_file: String, Restart;
-        /// Servers to ask: `host` or `host:port`.
+        /// Servers to contact, as `host` or `host:port`.
         server_addresses: Vec<String>, Restart;
-        /// Further DNS names of the certificate.
+        /// Additional DNS SANs for the certificate.
         dns_sans: Vec<String>, Restart;
-        /// Whom a server answers.
+        /// How a server authorizes requests.
         authorization: AutoConfigAuthorization, Block;
     }
     keys {
-        /// Further addresses of the certificate.
+        /// Additional IP SANs for the certificate.
         "ip_sans": Texts, Restart;
     }
-    made {
-        /// Further addresses of the certificate.
+    derived {
+        /// The parsed IP SANs.
         ip_sans: Vec<IpAddr>;
     }
 }
 
 settings! {
-    /// `auto_config.authorization`.
+    /// The `auto_config.authorization` block.
     AutoConfigAuthorization {
-        /// A server hands out configurations.
+        /// On a server, serve auto-config requests.
         enabled: bool, Restart;
     }
     keys {
-        /// How it knows whom to give them.
+        /// How intro tokens are validated.
         "static": Object(StaticAuthorizer::KEYS), Block;
     }
-    made {
-        /// How it knows whom to give them.
+    derived {
+        /// The parsed `static` block.
         rules: StaticAuthorizer;
     }
 }
 
 settings! {
-    /// `auto_config.authorization.static`.
+    /// The `auto_config.authorization.static` block.
     StaticAuthorizer {
-        /// Expressions about the claims; all must hold.
+        /// Expressions over the token's claims. All must be true.
         claim_assertions: Vec<String>, Restart;
-        /// Public keys, PEM.
+        /// PEM public keys for verifying tokens.
         jwt_validation_pub_keys: Vec<String>, Restart;
-        /// Where a key set is.
+        /// URL of a JWKS for verifying tokens.
         jwks_url: String, Restart;
-        /// CA certificates for it, PEM.
+        /// PEM CA certificates for `jwks_url`.
         jwks_ca_cert: String, Restart;
-        /// Where an OIDC provider is.
+        /// Base URL of an OIDC provider whose keys verify tokens.
         oidc_discovery_url: String, Restart;
-        /// CA certificates for it, PEM.
+        /// PEM CA certificates for `oidc_discovery_url`.
         oidc_discovery_ca_cert: String, Restart;
-        /// Signature algorithms that are accepted.
+        /// Accepted signature algorithms.
         jwt_supported_algs: Vec<String>, Restart;
-        /// One of these must be an audience of the token.
+        /// Accepted audiences. The token's `aud` claim must include one.
         bound_audiences: Vec<String>, Restart;
-        /// The issuer that the token must have.
+        /// Required value of the `iss` claim.
         bound_issuer: String, Restart;
-        /// Claims and the names of their values.
+        /// Maps scalar claims to names for use in assertions.
         claim_mappings: BTreeMap<String, String>, Restart;
-        /// Claims that are lists, and the names of their values.
+        /// Maps list claims to names for use in assertions.
         list_claim_mappings: BTreeMap<String, String>, Restart;
-        /// Life of a token without `exp`.
+        /// Lifetime of a token without `exp`.
         expiration_leeway: GoDuration, Restart;
-        /// How long before `exp` a token without `nbf` and `iat` began.
+        /// How long before `exp` a token without `nbf` and `iat` becomes valid.
         not_before_leeway: GoDuration, Restart;
-        /// How far clocks may differ.
+        /// Maximum clock skew when checking time claims.
         clock_skew_leeway: GoDuration, Restart;
     }
     keys {
-        /// A token may be used more than once; it always may.
+        /// Allows a token to be used more than once. Tribune always allows this.
         "allow_reuse": Bool, Unused;
     }
 }

@@ -1,4 +1,5 @@
-//! Joining, gossip and consensus: `retry_*`, `gossip_lan`, `gossip_wan`, `performance`, `autopilot`, `raft_*`.
+//! Settings for joining, gossip and Raft: `retry_*`, `gossip_lan`, `gossip_wan`, `performance`,
+//! `autopilot` and `raft_*`.
 
 use super::old;
 use crate::reader::Reader;
@@ -7,31 +8,32 @@ use tribune_types::GoDuration;
 use tribune_types::secret::hidden;
 
 settings! {
-    /// Joining (`spec/agent-config.md` 6).
+    /// Settings for joining a cluster (`spec/agent-config.md` 6).
     JoinConfig {
-        /// Addresses of members of the datacenter; the agent tries until one lets it in.
+        /// Addresses of members of this datacenter to join at startup. The agent retries until a
+        /// join succeeds.
         #[debug("{}", hidden(retry_join))]
         retry_join: Vec<String>, Restart, "RetryJoinLAN";
-        /// Addresses of servers of other datacenters.
+        /// Addresses of servers in other datacenters to join at startup.
         #[debug("{}", hidden(retry_join_wan))]
         retry_join_wan: Vec<String>, Restart, "RetryJoinWAN";
-        /// Mesh gateways of the primary datacenter, `host:port`, through which the servers of another one find it:
-        /// [mesh.md](mesh.md#servers-that-reach-each-other-through-gateways).
+        /// Mesh gateways (`host:port`) through which servers in a secondary datacenter first reach
+        /// the primary. See [mesh-federation.md](mesh-federation.md).
         primary_gateways: Vec<String>, Restart, "PrimaryGateways";
-        /// Time between tries.
+        /// Interval between LAN join attempts.
         retry_interval: GoDuration = "30s", Restart, "RetryJoinIntervalLAN";
-        /// Time between tries to join other datacenters.
+        /// Interval between WAN join attempts.
         retry_interval_wan: GoDuration = "30s", Restart, "RetryJoinIntervalWAN";
-        /// Tries before the agent gives up; 0 for no limit.
+        /// Maximum number of LAN join attempts. 0 means unlimited.
         retry_max: u64, Restart, "RetryJoinMaxAttemptsLAN";
-        /// The same for other datacenters.
+        /// Maximum number of WAN join attempts. 0 means unlimited.
         retry_max_wan: u64, Restart, "RetryJoinMaxAttemptsWAN";
-        /// Join the last known members after a leave.
+        /// Rejoin the last known members at startup, even after a graceful leave.
         rejoin_after_leave: bool, Restart, "RejoinAfterLeave";
     }
 }
 
-/// `gossip_lan` or `gossip_wan`.
+/// The `gossip_lan` or `gossip_wan` block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GossipConfig {
     /// Nodes gossiped to at each interval.
@@ -40,16 +42,16 @@ pub struct GossipConfig {
     pub gossip_interval: GoDuration,
     /// Time between probes.
     pub probe_interval: GoDuration,
-    /// Time limit of a probe.
+    /// Time to wait for a probe's ack.
     pub probe_timeout: GoDuration,
-    /// Suspicion time factor.
+    /// Multiplier for the suspicion timeout.
     pub suspicion_mult: u32,
-    /// Retransmit factor.
+    /// Multiplier for the number of retransmissions.
     pub retransmit_mult: u32,
 }
 
 impl GossipConfig {
-    /// The settings of a pool.
+    /// Reads the settings of the named gossip pool.
     pub(crate) fn read(r: &Reader<'_>, pool: &str) -> GossipConfig {
         GossipConfig {
             gossip_nodes: r.count(&join(pool, "gossip_nodes")),
@@ -62,21 +64,22 @@ impl GossipConfig {
     }
 }
 
-/// The two pools have the same keys and other defaults.
+/// Declares the keys of a gossip pool. LAN and WAN differ only in their defaults.
 macro_rules! gossip {
     ($interval:literal, $probe:literal, $timeout:literal, $suspicion:literal) => {
         rows! {
-            /// Members that are told news at each interval.
+            /// Number of random members to gossip to in each interval.
             "gossip_nodes": Int = 3, Restart, "GossipNodes";
-            /// Time between telling news.
+            /// Interval between gossip messages.
             "gossip_interval": Duration = $interval, Restart, "GossipInterval";
-            /// Time between two looks at whether a member is alive.
+            /// Interval between failure detection probes.
             "probe_interval": Duration = $probe, Restart, "ProbeInterval";
-            /// Time in which it must answer.
+            /// Time to wait for a probe's ack.
             "probe_timeout": Duration = $timeout, Restart, "ProbeTimeout";
-            /// Factor on the time in which a member that does not answer can object to being called dead.
+            /// Multiplier for the time a suspect member has to refute the suspicion before it is
+            /// declared dead.
             "suspicion_mult": Int = $suspicion, Restart, "SuspicionMult";
-            /// Factor on how often news is passed on.
+            /// Multiplier for the number of times a gossip message is retransmitted.
             "retransmit_mult": Int = 4, Restart, "RetransmitMult";
         }
     };
@@ -88,24 +91,25 @@ pub(crate) const GOSSIP_LAN: &[Key] = gossip!("200ms", "1s", "500ms", 4);
 pub(crate) const GOSSIP_WAN: &[Key] = gossip!("500ms", "5s", "3s", 6);
 
 settings! {
-    /// `performance` and the raft timing it gives (`spec/agent-config.md` 4.2).
+    /// The `performance` block and the Raft timeouts derived from it (`spec/agent-config.md` 4.2).
     PerformanceConfig {
-        /// Scales the times of the consensus, 1 to 10: higher for slow disks and networks.
+        /// Multiplier for Raft timeouts, from 1 to 10. Use higher values for slow disks or
+        /// networks.
         raft_multiplier: u32 = 5, Restart;
-        /// Time that a leaving server keeps answering.
+        /// How long a leaving server continues to serve requests.
         leave_drain_time: GoDuration = "5s", Restart, "LeaveDrainTime";
-        /// Time that a request waits for a leader.
+        /// How long a request waits for a leader to be elected.
         rpc_hold_timeout: GoDuration = "7s", Restart, "RPCHoldTimeout";
     }
     keys {
-        /// Time between signs of life on gRPC connections, at least 1s.
+        /// Interval between gRPC keepalive pings. At least `1s`.
         "grpc_keepalive_interval": Duration = "30s", Unused;
-        /// Time in which they must be answered, at least 1s.
+        /// Timeout for a gRPC keepalive ping. At least `1s`.
         "grpc_keepalive_timeout": Duration = "20s", Unused;
-        /// Spread proxies over the servers.
+        /// Balances xDS streams across servers.
         "enable_xds_load_balancing": Bool = true, Unused;
     }
-    made {
+    derived {
         /// Raft election timeout.
         raft_election_timeout: GoDuration;
         /// Raft heartbeat timeout.
@@ -118,13 +122,14 @@ settings! {
 settings! {
     /// Raft storage settings.
     RaftSettings {
-        /// Version of the protocol of the consensus: 3.
+        /// Raft protocol version. Must be 3.
         raft_protocol: i64 = 3, Restart, "RaftProtocol";
-        /// New entries of the log after which a server takes a snapshot.
+        /// Number of new Raft log entries that triggers a snapshot.
         raft_snapshot_threshold: u64 = 16384, Reload, "RaftSnapshotThreshold";
-        /// Time between looks at whether one is due; each wait is up to twice as long.
+        /// Interval between checks for whether a snapshot is due. Jitter extends each wait to at
+        /// most twice this value.
         raft_snapshot_interval: GoDuration = "30s", Reload, "RaftSnapshotInterval";
-        /// Entries that are kept behind a snapshot for servers that lag.
+        /// Number of log entries retained after a snapshot, so that lagging followers can catch up.
         raft_trailing_logs: u64 = 10000, Reload, "RaftTrailingLogs";
         /// Time between replica checks, which compare the state of the servers; `0s` disables them. The leader's value applies.
         raft_verify_interval: GoDuration = "1h", Restart;
@@ -132,19 +137,21 @@ settings! {
 }
 
 settings! {
-    /// `autopilot`: initial values of the cluster's configuration.
+    /// The `autopilot` block, which sets the initial values of the cluster's autopilot
+    /// configuration.
     AutopilotSettings {
-        /// Failed servers are removed once another has taken their place.
+        /// Remove failed servers once they have been replaced.
         cleanup_dead_servers: bool = true, Restart, "AutopilotCleanupDeadServers";
-        /// Longest silence of a healthy server.
+        /// Maximum time since last contact with the leader before a server is considered unhealthy.
         last_contact_threshold: GoDuration = "200ms", Restart, "AutopilotLastContactThreshold";
-        /// How many entries of the log a healthy server may lack.
+        /// Maximum number of log entries by which a healthy server may lag the leader.
         max_trailing_logs: u64 = 250, Restart, "AutopilotMaxTrailingLogs";
-        /// Servers that are never removed below this number.
+        /// Minimum number of servers. Autopilot does not remove servers below this count.
         min_quorum: u32 = 0, Restart, "AutopilotMinQuorum";
-        /// Time that a new server must be healthy before it votes.
+        /// How long a new server must be healthy before it becomes a voter.
         server_stabilization_time: GoDuration = "10s", Restart, "AutopilotServerStabilizationTime";
-        /// Silence after which a failed server is removed though no other has taken its place. The value of the server that leads counts.
+        /// Time after which a failed server is removed even without a replacement. The leader's
+        /// value applies.
         dead_server_timeout: GoDuration = "5m", Restart;
     }
     with old::AUTOPILOT

@@ -1,30 +1,30 @@
-//! `dns_config` (`spec/dns.md` 10).
+//! The `dns_config` block (`spec/dns.md` 10).
 
 use super::old;
 use crate::reader::Reader;
-use crate::setting::{Setting, ValueType, join, rows, settings, words};
+use crate::setting::{Setting, ValueType, join, rows, settings, enum_setting};
 use std::collections::BTreeMap;
 use tribune_types::GoDuration;
 
-words! {
-    /// Order in which recursors are asked.
+enum_setting! {
+    /// The order in which recursors are tried.
     RecursorStrategy by eq {
-        /// As listed.
+        /// In the configured order.
         #[default]
         Sequential = "sequential",
-        /// A new permutation for every query.
+        /// In a new random order for each query.
         Random = "random",
     }
 }
 
-/// Start of authority values, seconds (`spec/dns.md` 6).
+/// SOA record values in seconds (`spec/dns.md` 6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Soa {
-    /// Refresh.
+    /// Refresh interval for secondary name servers.
     pub refresh: u32,
-    /// Retry.
+    /// Retry interval after a failed refresh.
     pub retry: u32,
-    /// Expire.
+    /// Time after which a secondary stops serving the zone.
     pub expire: u32,
     /// Minimum TTL, also the TTL of the record.
     pub min_ttl: u32,
@@ -38,13 +38,13 @@ impl Default for Soa {
 
 impl Setting for Soa {
     const KIND: ValueType = ValueType::Object(rows! {
-        /// Seconds after which secondary name servers look for changes.
+        /// SOA refresh interval in seconds.
         "refresh": Uint = 3600, Reload, "Refresh";
-        /// Seconds after which they try again.
+        /// SOA retry interval in seconds.
         "retry": Uint = 600, Reload, "Retry";
-        /// Seconds after which they stop answering.
+        /// SOA expiry time in seconds.
         "expire": Uint = 86400, Reload, "Expire";
-        /// Seconds for which it may be remembered that a name does not exist.
+        /// SOA minimum TTL in seconds, which controls negative caching.
         "min_ttl": Uint = 0, Reload, "Minttl";
     });
 
@@ -60,42 +60,42 @@ impl Setting for Soa {
 }
 
 settings! {
-    /// `dns_config`.
+    /// The `dns_config` block.
     DnsConfig {
-        /// Any server may answer, not only the leader.
+        /// Allow stale reads, so that any server can serve DNS lookups instead of only the leader.
         allow_stale: bool = true, Reload, "DNSAllowStale";
-        /// Oldest answer that another server than the leader may give.
+        /// Maximum staleness of a result from a server other than the leader.
         max_stale: GoDuration = "87600h", Reload, "DNSMaxStale";
-        /// TTL of the answers about nodes.
+        /// TTL for node lookups.
         node_ttl: GoDuration, Reload, "DNSNodeTTL";
-        /// Answers over UDP that were cut say so.
+        /// Set the TC flag on UDP responses that were truncated.
         enable_truncate: bool, Reload, "DNSEnableTruncate";
-        /// Leave out instances whose checks warn.
+        /// Exclude instances with checks in the warning state.
         only_passing: bool, Reload, "DNSOnlyPassing";
-        /// Instances in an answer over UDP to a client without EDNS.
+        /// Maximum number of instances in a UDP response to a client without EDNS.
         udp_answer_limit: usize = 3, Reload, "DNSUDPAnswerLimit";
-        /// Instances in an answer with A or AAAA records; 0 for no limit.
+        /// Maximum number of instances in an A or AAAA response. 0 means unlimited.
         a_record_limit: usize = 0, Reload, "DNSARecordLimit";
-        /// Write names in full.
+        /// Disable DNS name compression.
         disable_compression: bool, Reload, "DNSDisableCompression";
-        /// Time that a recursor has to answer.
+        /// Timeout for a query to a recursor.
         recursor_timeout: GoDuration = "2s", Reload, "DNSRecursorTimeout";
-        /// Order in which recursors are asked.
+        /// The order in which recursors are tried.
         recursor_strategy: RecursorStrategy = "sequential", Reload;
-        /// Add the metadata of nodes as TXT records.
+        /// Include node metadata as TXT records.
         enable_additional_node_meta_txt: bool = true, Reload, "DNSNodeMetaTXT";
         /// Values of the SOA record.
         soa: Soa, Block, "DNSSOA.";
-        /// Answer from the agent's cache.
+        /// Serve DNS lookups from the agent's cache.
         use_cache: bool, Reload, "DNSUseCache";
-        /// Oldest answer that is taken from the cache; 0s for no bound.
+        /// Maximum age of a cached result. `0s` means unlimited.
         cache_max_age: GoDuration = "0s", Reload, "DNSCacheMaxAge";
     }
     keys {
-        /// TTL of the answers about services, by name; `*` at the end of a name stands for anything.
+        /// TTL for service lookups, by service name. A trailing `*` is a wildcard.
         "service_ttl": TextMap, Reload;
     }
-    made {
+    derived {
         /// TTL by service name; keys ending in `*` are prefixes.
         service_ttl: BTreeMap<String, GoDuration>;
     }
@@ -103,7 +103,8 @@ settings! {
 }
 
 impl DnsConfig {
-    /// TTL of a service in seconds: exact name, then the longest prefix, then 0 (`spec/dns.md` 4.5).
+    /// Returns a service's TTL in seconds, from an exact match or else the longest prefix. Defaults
+    /// to 0 (`spec/dns.md` 4.5).
     pub fn ttl_of(&self, service: &str) -> u32 {
         let seconds = |ttl: &GoDuration| u32::try_from(ttl.0 / 1_000_000_000).unwrap_or(0);
         if let Some(ttl) = self.service_ttl.get(service) {

@@ -1,26 +1,26 @@
-//! `http_config`.
+//! The `http_config` block.
 
 use crate::setting::settings;
 use std::collections::BTreeMap;
 use tribune_types::Cidr;
 
 settings! {
-    /// `http_config`.
+    /// The `http_config` block.
     HttpConfig {
-        /// Beginnings of paths that answer 403.
+        /// Path prefixes to block with status 403.
         block_endpoints: Vec<String>, Restart, "HTTPBlockEndpoints";
-        /// Headers of every answer.
+        /// Headers to add to every response.
         response_headers: BTreeMap<String, String>, Restart, "HTTPResponseHeaders";
-        /// `?cached` is honoured.
+        /// Honor the `?cached` query parameter.
         use_cache: bool = true, Restart, "HTTPUseCache";
-        /// Most bytes of the headers of a request; 0 for 1 MiB.
+        /// Maximum size of a request's headers, in bytes. 0 means 1 MiB.
         max_header_bytes: u32, Restart, "HTTPMaxHeaderBytes";
     }
     keys {
-        /// Networks that may write through this agent; all unless set.
+        /// CIDR ranges allowed to call write endpoints. If unset, all are allowed.
         "allow_write_http_from": Texts, Restart, "AllowWriteHTTPFrom";
     }
-    made {
+    derived {
         /// Networks that may call the agent's write endpoints; empty allows all.
         allow_write_http_from: Vec<Cidr>;
     }

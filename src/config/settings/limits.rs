@@ -1,55 +1,56 @@
-//! `limits` (`docs/limits.md`).
+//! The `limits` block (`docs/limits.md`).
 
-use crate::setting::{settings, words};
+use crate::setting::{settings, enum_setting};
 use tribune_types::GoDuration;
 
 settings! {
-    /// `limits`.
+    /// The `limits` block.
     Limits {
-        /// Open HTTP connections of one client address; 0 for no limit.
+        /// Maximum number of concurrent HTTP connections per client IP. 0 means unlimited.
         http_max_conns_per_client: usize = 200, Reload, "HTTPMaxConnsPerClient";
-        /// Time for the TLS handshake of an HTTPS connection.
+        /// Timeout for the TLS handshake of an HTTPS connection.
         https_handshake_timeout: GoDuration = "5s", Restart, "HTTPSHandshakeTimeout";
-        /// Requests per second that a server takes up.
+        /// Server-side rate limits.
         request_limits: RequestLimits, Block;
-        /// Time in which a connection to the server port must say what it wants.
+        /// Timeout for a new connection to the RPC port to complete its handshake.
         rpc_handshake_timeout: GoDuration = "5s", Restart, "RPCHandshakeTimeout";
-        /// Time for the answer of a server.
+        /// Timeout for an RPC to a server.
         rpc_client_timeout: GoDuration = "60s", Reload, "RPCClientTimeout";
-        /// Requests per second that a client agent sends to the servers; -1 for no limit.
+        /// Maximum RPCs per second from a client agent to the servers. -1 means unlimited.
         rpc_rate: f64 = -1, Reload, "RPCRateLimit";
-        /// How many of them may come at once.
+        /// Burst size for `limits.rpc_rate`.
         rpc_max_burst: usize = 1000, Reload, "RPCMaxBurst";
-        /// Connections of one address to the server port; 0 for no limit.
+        /// Maximum number of concurrent RPC connections per client IP. 0 means unlimited.
         rpc_max_conns_per_client: usize = 100, Reload, "RPCMaxConnsPerClient";
-        /// Most bytes of the value of a key.
+        /// Maximum size of a KV value, in bytes.
         kv_max_value_size: u64 = 524288, Restart, "KVMaxValueSize";
-        /// Most bytes of a transaction.
+        /// Maximum size of a transaction request, in bytes.
         txn_max_req_len: u64 = 524288, Restart, "TxnMaxReqLen";
     }
 }
 
-words! {
-    /// What happens to a request beyond the rate.
+enum_setting! {
+    /// How requests over the rate limit are handled.
     RequestLimitsMode by eq {
-        /// Nothing is counted.
+        /// Rate limiting is off.
         #[default]
         Disabled = "disabled",
-        /// It is counted and logged.
+        /// Excess requests are counted and logged, but allowed.
         Permissive = "permissive",
-        /// It is refused.
+        /// Excess requests are rejected.
         Enforcing = "enforcing",
     }
 }
 
 settings! {
-    /// `limits.request_limits`.
+    /// The `limits.request_limits` block.
     RequestLimits {
-        /// What happens to a request beyond the rate.
+        /// How requests over the rate limit are handled: `permissive` logs them and `enforcing`
+        /// rejects them.
         mode: RequestLimitsMode = "disabled", Reload;
-        /// Reads per second; -1 for no limit.
+        /// Maximum read requests per second. -1 means unlimited.
         read_rate: f64 = -1, Reload;
-        /// Writes per second; -1 for no limit.
+        /// Maximum write requests per second. -1 means unlimited.
         write_rate: f64 = -1, Reload;
     }
 }

@@ -1,48 +1,48 @@
-//! The log (`spec/agent-config.md` 8).
+//! Logging settings (`spec/agent-config.md` 8).
 
-use crate::setting::{settings, words};
+use crate::setting::{settings, enum_setting};
 use tribune_types::GoDuration;
 
-words! {
-    /// The least severe lines that are logged.
+enum_setting! {
+    /// The minimum severity that is logged.
     LogLevel by eq_ignore_ascii_case {
-        /// Everything.
+        /// All messages.
         Trace = "TRACE",
-        /// What helps to find mistakes.
+        /// Diagnostic details.
         Debug = "DEBUG",
-        /// What an operator wants to know.
+        /// Normal operational events.
         #[default]
         Info = "INFO",
-        /// What may become a problem.
+        /// Potential problems.
         Warn = "WARN",
-        /// What did not work, in short.
+        /// Alias for `ERROR`.
         Err = "ERR",
-        /// What did not work.
+        /// Failures.
         Error = "ERROR",
     }
 }
 
-/// What is said of a word that is no [`LogLevel`]; `{}` stands for the word.
+/// Error message for an invalid [`LogLevel`]. `{}` is replaced with the value.
 pub const NO_LOG_LEVEL: &str = "Invalid log level: {}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]";
 
 settings! {
     /// Log settings.
     LogConfig {
-        /// The least severe lines that are logged, in any letter case.
+        /// Minimum severity to log. Case-insensitive.
         log_level: LogLevel = "INFO", Reload, "Logging.LogLevel";
-        /// One JSON object a line.
+        /// Log in JSON format, one object per line.
         log_json: bool, Restart, "Logging.LogJSON";
-        /// File to log to besides; a path that ends in `/` gets `consul.log`.
+        /// Also log to this file. If the path ends in `/`, the file name is `consul.log`.
         log_file: Option<String>, Restart, "Logging.LogFilePath";
-        /// Age at which the file is rotated.
+        /// Age at which the log file is rotated.
         log_rotate_duration: GoDuration = "24h", Restart, "Logging.LogRotateDuration";
-        /// Size at which the file is rotated; 0 for never.
+        /// Size in bytes at which the log file is rotated. 0 disables this.
         log_rotate_bytes: u64, Restart, "Logging.LogRotateBytes";
-        /// Rotated files to keep: 0 all, negative none.
+        /// Number of rotated files to keep. 0 keeps all and a negative value keeps none.
         log_rotate_max_files: i64, Restart, "Logging.LogRotateMaxFiles";
-        /// Log to syslog besides.
+        /// Also log to syslog.
         enable_syslog: bool, Restart, "Logging.EnableSyslog";
-        /// Facility of what goes there.
+        /// Syslog facility.
         syslog_facility: String = "LOCAL0", Restart, "Logging.SyslogFacility";
     }
 }

@@ -1,4 +1,4 @@
-//! The settings, one row each, in files named after the blocks of a configuration file (`spec/agent-config.md` 3).
+//! Setting declarations, in one file per configuration block (`spec/agent-config.md` 3).
 
 mod acl;
 mod addresses;

@@ -1,4 +1,4 @@
-//! Keys that have another name now, and those of Enterprise features: they are accepted, with a warning.
+//! Deprecated and Enterprise-only keys. They are accepted with a warning.
 
 use crate::setting::ValueType::{Bool, Free, FreeList, Object, Text, Texts};
 use crate::setting::{Key, Note, ValueType};
@@ -11,27 +11,27 @@ const fn enterprise(name: &'static str, kind: ValueType, label: &'static str) ->
     Key::new(name, kind, Note::Enterprise(label))
 }
 
-/// Of `acl`.
+/// Keys in the `acl` block.
 pub const ACL: &[Key] = &[enterprise("msp_disable_bootstrap", Bool, "acl.msp_disable_bootstrap")];
 
-/// Of `acl.tokens`.
+/// Keys in the `acl.tokens` block.
 pub const TOKENS: &[Key] = &[
     old("agent_master", Text, "acl.tokens.agent_recovery"),
     old("master", Text, "acl.tokens.initial_management"),
     enterprise("managed_service_provider", FreeList, "acl.tokens.managed_service_provider"),
 ];
 
-/// Of `autopilot`.
+/// Keys in the `autopilot` block.
 pub const AUTOPILOT: &[Key] = &[
     enterprise("redundancy_zone_tag", Text, "autopilot.redundancy_zone_tag"),
     enterprise("upgrade_version_tag", Text, "autopilot.upgrade_version_tag"),
     enterprise("disable_upgrade_migration", Bool, "autopilot.disable_upgrade_migration"),
 ];
 
-/// Of `dns_config`.
+/// Keys in the `dns_config` block.
 pub const DNS: &[Key] = &[enterprise("prefer_namespace", Bool, "dns_config.prefer_namespace")];
 
-/// Of the file itself.
+/// Top-level keys.
 pub const OLD: &[Key] = &[
     old("acl_agent_master_token", Text, "acl.tokens.agent_recovery"),
     old("acl_agent_token", Text, "acl.tokens.agent"),

@@ -1,71 +1,75 @@
-//! `telemetry` (`spec/agent-config.md` 9).
+//! The `telemetry` block (`spec/agent-config.md` 9).
 
 use crate::setting::settings;
 use tribune_types::GoDuration;
 
 settings! {
-    /// `telemetry`.
+    /// The `telemetry` block.
     TelemetryConfig {
-        /// First part of every name.
+        /// Prefix for all metric names.
         metrics_prefix: String = "consul", Restart, "MetricsPrefix";
-        /// Leave the name of the host out of the names of gauges.
+        /// Omit the host name from gauge names.
         disable_hostname: bool, Restart, "DisableHostname";
-        /// Keep metrics that no rule of `prefix_filter` matches.
+        /// Allow metrics that match no `prefix_filter` rule.
         filter_default: bool = true, Restart, "FilterDefault";
-        /// `host:port` of a StatsD daemon, UDP.
+        /// Address (`host:port`) of a StatsD server, over UDP.
         statsd_address: String, Restart, "StatsdAddr";
-        /// `host:port` of a statsite daemon, TCP.
+        /// Address (`host:port`) of a statsite server, over TCP.
         statsite_address: String, Restart, "StatsiteAddr";
-        /// `host:port` of a DogStatsD daemon, UDP, the port 8125 unless there is one; or `unix://` and the path of its socket.
+        /// Address of a DogStatsD server: `host:port` over UDP (default port 8125), or `unix://`
+        /// followed by a socket path.
         dogstatsd_addr: String, Restart, "DogstatsdAddr";
-        /// Tags of everything that goes there.
+        /// Tags added to all metrics sent to DogStatsD.
         dogstatsd_tags: Vec<String>, Restart, "DogstatsdTags";
     }
     keys {
-        /// Rules `+prefix` and `-prefix` for what is kept; the longest that matches decides.
+        /// Rules that allow (`+prefix`) or block (`-prefix`) metrics. The longest matching prefix
+        /// wins.
         "prefix_filter": Texts, Reload;
-        /// How long a silent series stays in the text for Prometheus: 10m unless set, 0s turns that text off. Once it is set, names
-        /// of gauges have the name of the host in them, unless `disable_hostname` is.
+        /// How long an inactive series remains in the Prometheus output. Defaults to `10m`; `0s`
+        /// disables the output. If set explicitly, gauge names include the host name unless
+        /// `disable_hostname` is true.
         "prometheus_retention_time": Duration, Restart, "PrometheusOpts.Expiration";
-        /// Usage is not counted by tenant; it never is.
+        /// Disables per-tenancy usage metrics, which Tribune never emits.
         "disable_per_tenancy_usage_metrics": Bool, Unused;
-        /// Measure the machine as well.
+        /// Enables host metrics.
         "enable_host_metrics": Bool, Unused;
-        /// Try daemons again whose names do not resolve; they always are.
+        /// Retries metrics sinks whose names do not resolve. Tribune always does this.
         "retry_failed_connection": Bool = true, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_api_token": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_api_app": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_api_url": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_submission_interval": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_submission_url": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_check_id": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_check_force_metric_activation": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_check_instance_id": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_check_search_tag": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_check_display_name": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_check_tags": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_broker_id": Text, Unused;
-        /// Circonus.
+        /// Circonus is not supported.
         "circonus_broker_select_tag": Text, Unused;
     }
-    made {
+    derived {
         /// Allowed prefixes, without the sign.
         allowed_prefixes: Vec<String>;
         /// Blocked prefixes, without the sign.
         blocked_prefixes: Vec<String>;
-        /// How long a silent series stays in the Prometheus text; zero turns it off, none leaves it to the registry.
+        /// How long an inactive series remains in the Prometheus output. Zero disables the output,
+        /// and `None` uses the registry's default.
         prometheus_retention_time: Option<GoDuration>;
     }
 }

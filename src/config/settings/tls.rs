@@ -1,40 +1,41 @@
-//! `tls` (`docs/tls.md`). The blocks of the protocols are laid over `tls.defaults` when they are resolved.
+//! The `tls` block (`docs/tls.md`). Each protocol's settings override `tls.defaults`.
 
 use crate::setting::{Key, rows};
 
-/// The blocks have the same keys; what connects to others has a meaning in some of them alone.
+/// Declares the keys of a protocol block. The keys for outgoing connections apply only to some
+/// protocols.
 macro_rules! protocol {
     ($change:ident, $outgoing:ident, $auto:ident) => {
         rows! {
-            /// Certificates of the authorities that are trusted, PEM; wins over `ca_path`.
+            /// PEM file of trusted CA certificates. Takes precedence over `ca_path`.
             "ca_file": Text, $change;
-            /// Directory of such files.
+            /// Directory of PEM files with trusted CA certificates.
             "ca_path": Text, $change;
-            /// The agent's certificate, PEM.
+            /// PEM file with the agent's certificate.
             "cert_file": Text, $change;
-            /// Its key, PEM.
+            /// PEM file with the agent's private key.
             "key_file": Text, $change;
-            /// Least version that is spoken, TLSv1_2 unless set: `TLS_AUTO`, `TLSv1_0` to `TLSv1_3`.
+            /// Minimum TLS version: `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`. Defaults to `TLSv1_2`.
             "tls_min_version": Text, $change;
-            /// Cipher suites of TLS 1.2, separated by commas; all unless set.
+            /// Comma-separated TLS 1.2 cipher suites. Defaults to all supported suites.
             "tls_cipher_suites": Text, $change;
-            /// Demand a certificate of those who connect.
+            /// Require a client certificate on incoming connections (mTLS).
             "verify_incoming": Bool, $change;
-            /// Connect with TLS and check the certificate of the other side.
+            /// Use TLS for outgoing connections and verify the peer's certificate.
             "verify_outgoing": Bool, $outgoing;
-            /// Check that servers have certificates of servers.
+            /// Verify that a server's certificate is issued for a server host name.
             "verify_server_hostname": Bool, $outgoing;
-            /// gRPC has the certificate that servers handed out.
+            /// Use the certificate issued by the servers for gRPC.
             "use_auto_cert": Bool, $auto;
         }
     };
 }
 
-/// `tls`.
+/// The `tls` block.
 pub(crate) const TLS: &[Key] = rows! {
-    /// What holds for all protocols that do not say otherwise.
+    /// Defaults for all protocols.
     "defaults": Object(protocol!(Reload, Reload, Unused)), Block;
-    /// The server port.
+    /// The server RPC port.
     "internal_rpc": Object(protocol!(Reload, Reload, Unused)), Block;
     /// The HTTPS API.
     "https": Object(protocol!(Reload, Unused, Unused)), Block;

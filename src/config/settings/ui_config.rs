@@ -1,43 +1,46 @@
-//! `ui_config` (`spec/agent-config.md` 10).
+//! The `ui_config` block (`spec/agent-config.md` 10).
 
 use crate::setting::{Key, rows, settings};
 use std::collections::BTreeMap;
 
 settings! {
-    /// `ui_config`.
+    /// The `ui_config` block.
     UiConfig {
-        /// Serve the UI.
+        /// Serve the built-in web UI.
         enabled: bool, Restart, "Enabled";
-        /// Directory with a UI to serve in its place.
+        /// Directory of a custom UI to serve instead of the built-in one.
         dir: String, Restart, "Dir";
-        /// Where it is served.
+        /// URL path at which the UI is served.
         content_path: String = "/ui/", Restart;
-        /// Addresses of dashboards by service, with `{{Service.Name}}` and `{{Datacenter}}` for its own.
+        /// URL templates for service dashboards. `{{Service.Name}}` and `{{Datacenter}}` are
+        /// substituted.
         dashboard_url_templates: BTreeMap<String, String>, Reload, "DashboardURLTemplates";
-        /// What keeps metrics of the mesh; `prometheus` is known, others come with scripts.
+        /// Provider of service mesh metrics for the UI. `prometheus` is built in; others need
+        /// `metrics_provider_files`.
         metrics_provider: String, Reload, "MetricsProvider";
-        /// Scripts of providers of one's own.
+        /// JavaScript files that implement custom metrics providers.
         metrics_provider_files: Vec<String>, Reload, "MetricsProviderFiles";
-        /// Their options, a JSON object.
+        /// Options for the metrics provider, as a JSON object.
         metrics_provider_options_json: String, Reload, "MetricsProviderOptionsJSON";
-        /// Where it is.
+        /// Proxy from the UI to the metrics backend.
         metrics_proxy: MetricsProxy, Block, "MetricsProxy.";
     }
 }
 
 settings! {
-    /// `ui_config.metrics_proxy`.
+    /// The `ui_config.metrics_proxy` block.
     MetricsProxy {
-        /// Beginning of its addresses; without one the page shows no metrics.
+        /// Base URL of the metrics backend. If unset, the UI shows no metrics.
         base_url: String, Reload, "BaseURL";
-        /// Paths below it that may be asked for; for `prometheus` those of queries unless set, for others all.
+        /// Paths under `base_url` that may be proxied. Defaults to the query endpoints for
+        /// `prometheus`, and to all paths for other providers.
         path_allowlist: Vec<String>, Reload, "PathAllowlist";
     }
     keys {
-        /// Headers of the requests.
+        /// Headers to add to proxied requests.
         "add_headers": Objects(HEADER), Reload;
     }
-    made {
+    derived {
         /// `add_headers`. The values may be secrets.
         #[debug("{}", add_headers.len())]
         add_headers: Vec<(String, String)>;
@@ -45,8 +48,8 @@ settings! {
 }
 
 const HEADER: &[Key] = rows! {
-    /// Name.
+    /// Header name.
     "name": Text, Reload;
-    /// Value.
+    /// Header value.
     "value": Text, Reload;
 };

@@ -1,5 +1,5 @@
-//! Settings that files of others may have and that nothing here would use: parts of the service mesh and of other products,
-//! and constants of the reference.
+//! Consul settings that Tribune accepts and ignores: unsupported features, settings for other
+//! products, and Consul's internal constants.
 
 use crate::setting::{Key, Note, ValueType, rows};
 
@@ -8,7 +8,7 @@ pub const BOLTDB: &[Key] = &[
     Key::new(
         "",
         ValueType::Part(rows! {
-            /// Do not write the list of free pages.
+            /// Disables syncing BoltDB's freelist to disk.
             "no_freelist_sync": Bool, Unused;
         }),
         Note::Plain,
@@ -16,115 +16,116 @@ pub const BOLTDB: &[Key] = &[
     Key::new("nofreelistsync", ValueType::Bool, Note::Alias("no_freelist_sync")),
 ];
 
-/// Keys of the file itself.
+/// Ignored top-level keys.
 pub const UNUSED: &[Key] = rows! {
-    /// Do not look for new versions; the agent never does.
+    /// Disables checking for new versions. Tribune never checks.
     "disable_update_check": Bool, Unused, "DisableUpdateCheck";
-    /// Do not identify the cluster when looking for new versions.
+    /// Omits the anonymous cluster signature from version checks.
     "disable_anonymous_signature": Bool, Unused, "DisableAnonymousSignature";
-    /// Endpoints for profiles: the agent makes none of itself, `perf record` does.
+    /// Enables pprof endpoints. Tribune has none; use `perf record` instead.
     "enable_debug": Bool, Unused, "EnableDebug";
-    /// Registrations of proxies are completed from the central configuration.
+    /// Merges central configuration into proxy registrations.
     "enable_central_service_config": Bool = true, Unused, "EnableCentralServiceConfig";
-    /// Features to try.
+    /// Experimental features to enable.
     "experiments": Texts, Unused;
     /// Version of the gossip protocol.
     "protocol": Int = 2, Unused, "RPCProtocol";
-    /// Elections without a vote before the vote.
+    /// Disables Raft pre-vote.
     "raft_prevote_disabled": Bool, Unused;
-    /// Where the log of the consensus is kept; Tribune has one store.
+    /// Raft log storage. Tribune has a single backend.
     "raft_logstore": Object(rows! {
-        /// `default`, `boltdb` or `wal`.
+        /// Raft log backend: `default`, `boltdb` or `wal`.
         "backend": Text = "default", Unused;
-        /// Keep no entries in memory.
+        /// Disables the in-memory Raft log cache.
         "disable_log_cache": Bool, Unused;
-        /// Compare the log with that of the leader.
+        /// Verification of the Raft log against the leader's.
         "verification": Object(rows! {
-            /// On.
+            /// Enables Raft log verification.
             "enabled": Bool, Unused;
-            /// Time between comparisons.
+            /// Interval between log verifications.
             "interval": Duration, Unused;
         }), Block;
-        /// Of the store `boltdb`.
+        /// Settings of the `boltdb` backend.
         "boltdb": Object(BOLTDB), Block;
-        /// Of the store `wal`.
+        /// Settings of the `wal` backend.
         "wal": Object(rows! {
-            /// Size of its files, 1 to 1024 MB.
+            /// WAL segment size, from 1 to 1024 MB.
             "segment_size_mb": Int = 64, Unused;
         }), Block;
     }), Block;
-    /// Time between looks at the names in `primary_gateways`; they are looked up whenever one of them is needed.
+    /// Interval between lookups of the names in `primary_gateways`. Tribune resolves them on
+    /// demand.
     "primary_gateways_interval": Duration = "30s", Unused, "PrimaryGatewaysInterval";
-    /// Proxies of the service mesh.
+    /// xDS server settings.
     "xds": Object(rows! {
-        /// Configurations sent per second.
+        /// Rate limit for xDS updates.
         "update_max_per_second": Float = 250, Unused;
     }), Block;
-    /// An agent that takes snapshots, of the Enterprise version.
+    /// Settings of Consul Enterprise's snapshot agent.
     "snapshot_agent": Free, Unused;
-    /// HashiCorp's cloud.
+    /// HashiCorp Cloud Platform (HCP) integration.
     "cloud": Object(rows! {
-        /// Cluster.
+        /// HCP resource ID of the cluster.
         "resource_id": Text, Unused;
-        /// Name to log in with.
+        /// HCP client ID.
         "client_id": Text, Unused;
-        /// Secret to log in with.
+        /// HCP client secret.
         "client_secret": Text, Unused;
-        /// Host of its API.
+        /// HCP API host name.
         "hostname": Text, Unused;
-        /// Where to log in.
+        /// HCP authentication URL.
         "auth_url": Text, Unused;
-        /// Where to connect to.
+        /// HCP SCADA address.
         "scada_address": Text, Unused;
-        /// Id of the node.
+        /// Node ID reported to HCP.
         "node_id": Text, Unused;
-        /// Name of the node.
+        /// Node name reported to HCP.
         "node_name": Text, Unused;
     }), Block;
-    /// Constants.
+    /// Consul's internal constants.
     "consul": Object(rows! {
         /// Network coordinates.
         "coordinate": Object(rows! {
-            /// Constant.
+            /// Internal Consul constant.
             "update_batch_size": Int, Unused;
-            /// Constant.
+            /// Internal Consul constant.
             "update_max_batches": Int, Unused;
-            /// Constant.
+            /// Internal Consul constant.
             "update_period": Text, Unused;
         }), Block;
-        /// Consensus.
+        /// Raft timing.
         "raft": Object(rows! {
-            /// Constant.
+            /// Internal Consul constant.
             "election_timeout": Text, Unused;
-            /// Constant.
+            /// Internal Consul constant.
             "heartbeat_timeout": Text, Unused;
-            /// Constant.
+            /// Internal Consul constant.
             "leader_lease_timeout": Text, Unused;
         }), Block;
         /// Servers.
         "server": Object(rows! {
-            /// Constant.
+            /// Internal Consul constant.
             "health_interval": Text, Unused;
         }), Block;
     }), Block;
-    /// Constant.
+    /// Internal Consul constant.
     "ae_interval": Text, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "check_deregister_interval_min": Text, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "check_reap_interval": Text, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "segment_limit": Int, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "segment_name_limit": Int, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "sync_coordinate_interval_min": Text, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "sync_coordinate_rate_target": Float, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "revision": Text, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "version": Text, Unused;
-    /// Constant.
+    /// Internal Consul constant.
     "version_prerelease": Text, Unused;
 };

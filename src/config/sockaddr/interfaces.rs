@@ -1,4 +1,4 @@
-//! The addresses of this machine's interfaces and what can be asked of them.
+//! The host's network interface addresses and their go-sockaddr attributes.
 
 use nix::net::if_::InterfaceFlags;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,19 +10,19 @@ use tribune_types::Cidr;
 pub struct Interface {
     /// Interface name.
     pub name: String,
-    /// Address.
+    /// IP address.
     pub ip: IpAddr,
-    /// Prefix length, bits.
+    /// Prefix length in bits.
     pub prefix: u8,
-    /// The interface is up.
+    /// Whether the interface is up.
     pub up: bool,
-    /// The interface is a loopback.
+    /// Whether the interface is a loopback.
     pub loopback: bool,
     /// Other flags by name.
     pub flags: Vec<&'static str>,
 }
 
-/// Attributes of `attr`, `join` and `unique`.
+/// An attribute that `attr`, `join` and `unique` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attribute {
     Address,
@@ -94,7 +94,7 @@ impl Interface {
         }
     }
 
-    /// Ones in the host part.
+    /// Returns a mask with the host bits set.
     fn host_mask(&self) -> u128 {
         let host_bits = u32::from(self.width().saturating_sub(self.prefix));
         if host_bits >= 128 { u128::MAX } else { (1 << host_bits) - 1 }
@@ -111,7 +111,7 @@ impl Interface {
         }
     }
 
-    /// The text of an attribute; some exist for one family only.
+    /// Formats an attribute. Returns an error if it does not exist for this IP family.
     pub fn attribute(&self, attribute: Attribute) -> Result<String, String> {
         let (number, host) = (self.number(), self.host_mask());
         let small = self.prefix + 1 >= self.width() || self.ip.is_ipv6();
@@ -152,7 +152,7 @@ impl Interface {
         })
     }
 
-    /// `math "address" "+5"` and `math "network" "+1"`.
+    /// Applies an operation such as `math "address" "+5"` or `math "network" "+1"`.
     pub fn shift(&mut self, operation: &str, value: &str) -> Result<(), String> {
         let step: i128 =
             value.parse().map_err(|_| format!("unable to convert {value:?} to int for operation {operation:?}"))?;
@@ -169,7 +169,7 @@ impl Interface {
         Ok(())
     }
 
-    /// True when the interface or address has the flag.
+    /// Returns whether the interface or address has the flag.
     pub fn has_flag(&self, flag: &str) -> bool {
         match flag {
             "up" => self.up,
@@ -190,7 +190,7 @@ fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// Blocks whose addresses routers do not forward (RFC 6890).
+/// Address blocks that routers do not forward (RFC 6890).
 const NOT_FORWARDABLE: [&str; 15] = [
     "0.0.0.0/8",
     "127.0.0.0/8",
@@ -209,13 +209,13 @@ const NOT_FORWARDABLE: [&str; 15] = [
     "ff00::/8",
 ];
 
-/// False for addresses that routers do not forward.
+/// Returns whether routers forward the address.
 pub fn is_forwardable(ip: IpAddr) -> bool {
     static BLOCKS: OnceLock<Vec<Cidr>> = OnceLock::new();
     !BLOCKS.get_or_init(|| blocks(&NOT_FORWARDABLE)).iter().any(|block| block.contains(ip))
 }
 
-/// The reference's private blocks (`spec/agent-config.md` 2).
+/// Address blocks that Consul considers private (`spec/agent-config.md` 2).
 const PRIVATE: [&str; 13] = [
     "10.0.0.0/8",
     "100.64.0.0/10",
@@ -236,7 +236,7 @@ fn blocks(texts: &[&str]) -> Vec<Cidr> {
     texts.iter().map(|text| text.parse().expect("the table holds networks")).collect()
 }
 
-/// True for an address of a private block.
+/// Returns whether the address is in a private block.
 pub fn is_private(ip: IpAddr) -> bool {
     static BLOCKS: OnceLock<Vec<Cidr>> = OnceLock::new();
     BLOCKS.get_or_init(|| blocks(&PRIVATE)).iter().any(|block| block.contains(ip))
@@ -255,12 +255,12 @@ const RFCS: [(&str, &[&str]); 9] = [
     ("6890", &PRIVATE),
 ];
 
-/// The networks of an RFC number.
+/// Returns the networks defined by an RFC.
 pub fn rfc_blocks(number: &str) -> Option<Vec<Cidr>> {
     RFCS.iter().find(|(known, _)| *known == number).map(|(_, texts)| blocks(texts))
 }
 
-/// Names of the interfaces that carry a default route.
+/// Returns the names of the interfaces that have a default route.
 pub fn default_names() -> &'static [String] {
     static NAMES: OnceLock<Vec<String>> = OnceLock::new();
     NAMES.get_or_init(|| {
@@ -273,7 +273,7 @@ pub fn default_names() -> &'static [String] {
     })
 }
 
-/// All addresses of this machine, by interface index.
+/// Returns all addresses of this host, ordered by interface index.
 pub fn all() -> Result<Vec<Interface>, String> {
     let addresses = nix::ifaddrs::getifaddrs().map_err(|error| error.to_string())?;
     let mut list: Vec<(u32, Interface)> = Vec::new();

@@ -1,7 +1,9 @@
-//! Address templates such as `{{ GetInterfaceIP "eth0" }}` (`spec/agent-config.md` 1.2).
+//! go-sockaddr address templates, such as `{{ GetInterfaceIP "eth0" }}` (`spec/agent-config.md`
+//! 1.2).
 //!
-//! A template is text with pipelines in double braces; a pipeline starts with a source of interface addresses and runs
-//! them through filters. Only what the reference's address templates can do is understood.
+//! A template contains pipelines in double braces. Each pipeline starts with a source of interface
+//! addresses and passes them through filters. Only the go-sockaddr functions are supported, not
+//! Go's full template language.
 
 mod interfaces;
 
@@ -10,13 +12,14 @@ pub use interfaces::{Interface, all, is_private};
 use interfaces::{Attribute, default_names, is_forwardable, rfc_blocks};
 use std::cmp::Ordering;
 
-/// What flows through a pipeline.
+/// The value passed between the steps of a pipeline.
 enum Flow {
     List(Vec<Interface>),
     Text(String),
 }
 
-/// One step of a pipeline: where it starts in the template, its text, its words.
+/// One step of a pipeline, with its offset in the template, source text, function name and
+/// arguments.
 struct Step<'a> {
     at: usize,
     text: &'a str,
@@ -24,7 +27,7 @@ struct Step<'a> {
     args: Vec<String>,
 }
 
-/// Replaces all pipelines of a text by their results. The error is the reference's.
+/// Replaces each pipeline in a template with its result. Error messages match Consul's.
 pub fn expand(template: &str, interfaces: &[Interface]) -> Result<String, String> {
     let fail = |why: String| Err(format!("unable to parse template {template:?}: template: sockaddr.Parse:1: {why}"));
     let mut out = String::new();
@@ -134,10 +137,10 @@ fn step(at: usize, text: &str) -> Result<Step<'_>, String> {
     Ok(Step { at, text, name, args })
 }
 
-/// Where a step stands, its text, and why it failed.
+/// A failed step: its offset, its source text and the error message.
 type Failure<'a> = (usize, &'a str, String);
 
-/// Addresses separated by spaces.
+/// Joins addresses with spaces.
 fn addresses(list: &[Interface]) -> String {
     let texts: Vec<String> = list.iter().map(|item| item.ip.to_string()).collect();
     texts.join(" ")
@@ -163,7 +166,7 @@ fn run<'a>(steps: &[Step<'a>], interfaces: &[Interface]) -> Result<Flow, Failure
     Ok(flow.unwrap_or(Flow::Text(String::new())))
 }
 
-/// Arguments of a function, the piped one counted.
+/// Returns the number of arguments a function takes, including the piped one.
 fn wanted_arguments(name: &str) -> usize {
     match name {
         "GetInterfaceIP" | "GetInterfaceIPs" => 1,
@@ -202,7 +205,7 @@ fn source(step: &Step<'_>, interfaces: &[Interface]) -> Result<Flow, String> {
             let list = v4_first(select(&|item| (all || usable(item)) && pattern.is_match(&item.name)));
             if all { texts(list) } else { first(list) }
         }
-        other => return Err(format!("{other} is no source of addresses")),
+        other => return Err(format!("{other} is not an address source")),
     })
 }
 
