@@ -1,6 +1,8 @@
-//! Names above those of nodes and prepared queries that have dots: `with.dots` above `name.with.dots`.
+//! Detects empty non-terminals created by node and prepared query names that contain dots. For
+//! example, `name.with.dots` makes `with.dots` exist.
 //!
-//! They matter for names that do not exist, of which anybody can ask for any number, so they are not looked for each time.
+//! This check runs for every nonexistent name, and clients can query any number of those, so the
+//! results are cached.
 
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
@@ -8,10 +10,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tribune_types::Result;
 
-/// Time for which a list is good.
+/// How long a cached name list is valid.
 const FRESH: Duration = Duration::from_secs(10);
 
-/// The names of one kind, by datacenter.
+/// Cached empty non-terminals for one kind of name, by datacenter.
 #[derive(Default)]
 pub struct Above {
     kept: Mutex<HashMap<String, Kept>>,
@@ -23,10 +25,11 @@ struct Kept {
 }
 
 impl Above {
-    /// Whether one of the names that `list` gives stands below `name`.
+    /// Returns whether any name from `list` is a subdomain of `name`. Awaits `list` only on a cache
+    /// miss.
     ///
     /// # Errors
-    /// Those of `list`.
+    /// Returns the error from `list`.
     pub async fn has<I>(&self, datacenter: &str, name: &str, list: impl Future<Output = Result<I>>) -> Result<bool>
     where
         I: IntoIterator<Item = String>,
@@ -44,7 +47,8 @@ impl Above {
         Ok(found)
     }
 
-    /// What is known; once it is old, one question in [`FRESH`] finds nothing here and asks for a new list.
+    /// Returns the cached names. Once they expire, one query per [`CACHE_TTL`] gets `None` and
+    /// refreshes them while the others use the stale list.
     fn fresh(&self, datacenter: &str) -> Option<Arc<HashSet<String>>> {
         let mut kept = self.kept.lock();
         let kept = kept.get_mut(datacenter)?;
@@ -75,6 +79,6 @@ mod tests {
         assert_eq!(lists.get(), 1);
         let failing = async { Err::<Vec<String>, _>(Error::unknown_datacenter()) };
         assert!(above.has("dc9", "dots", failing).await.is_err());
-        assert_eq!(above.kept.lock().len(), 1, "only datacenters that exist are remembered");
+        assert_eq!(above.kept.lock().len(), 1, "only datacenters that exist are cached");
     }
 }

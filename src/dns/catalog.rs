@@ -1,4 +1,4 @@
-//! The catalog behind an agent as a source of records.
+//! The [`Source`] implementation that queries the catalog through an agent.
 
 use super::above::Above;
 use super::settings::Settings;
@@ -16,25 +16,25 @@ use tribune_types::prepared_query::{PreparedQueryExecuteRequest, PreparedQueryEx
 use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, NodeRequest, ServiceRequest};
 use tribune_types::{ErrorKind, Node, QueryOptions, QuerySource, Result};
 
-/// Lookups through an agent; settings follow its reloads.
+/// Performs DNS lookups through an agent and picks up configuration reloads.
 #[derive(Clone)]
 pub struct AgentSource {
     agent: Agent,
-    /// Who asks; none is everyone who may ask the agent's DNS server.
+    /// ACL token for lookups. `None` uses the agent's DNS token.
     token: Option<Arc<str>>,
     prepared: Arc<ArcSwap<Prepared>>,
     nodes: Arc<Above>,
     queries: Arc<Above>,
 }
 
-/// Settings with the configuration they were made from.
+/// DNS settings and the configuration they were derived from.
 struct Prepared {
     config: Arc<tribune_config::RuntimeConfig>,
     settings: Arc<Settings>,
 }
 
 impl AgentSource {
-    /// For this agent.
+    /// Creates a source that uses the agent's DNS token.
     pub fn new(agent: Agent) -> Self {
         let config = agent.config();
         let settings = Arc::new(Settings::from_config(&config));
@@ -42,9 +42,10 @@ impl AgentSource {
         AgentSource { agent, token: None, prepared, nodes: Arc::default(), queries: Arc::default() }
     }
 
-    /// The same as who has this token may see it.
+    /// Returns a source that performs lookups with `token`.
     pub fn as_seen_with(&self, token: &str) -> AgentSource {
-        // lists that were read before may show more
+        // Start with empty caches, since the existing ones may hold names that this token cannot
+        // read.
         AgentSource { token: Some(token.into()), nodes: Arc::default(), queries: Arc::default(), ..self.clone() }
     }
 
@@ -59,13 +60,14 @@ impl AgentSource {
         }
     }
 
-    /// All rows of a datacenter; empty is the own one.
+    /// Lists all rows in a datacenter. An empty name means the local one.
     async fn whole<M: ReadEndpoint<Args = DcRequest>>(&self, datacenter: &str) -> Result<Arc<M::Reply>> {
         let args = |query| DcRequest { datacenter: datacenter.to_owned(), query, ..DcRequest::default() };
         self.fresh_enough::<M>(&self.settings(), args).await
     }
 
-    /// Reads through the agent's cache when that is configured (`dns_config.use_cache`). `args` makes the request, each time that one is needed.
+    /// Reads through the agent's cache if `dns_config.use_cache` is set. `args` builds each
+    /// request.
     async fn read<M: ReadEndpoint>(&self, args: impl Fn(QueryOptions) -> M::Args) -> Result<Arc<M::Reply>> {
         let settings = self.settings();
         if settings.dns.use_cache {
@@ -75,7 +77,7 @@ impl AgentSource {
         self.fresh_enough::<M>(&settings, args).await
     }
 
-    /// Asks again without `stale` when the answer is older than allowed.
+    /// Performs a read, and retries it without `stale` if the result exceeds `max_stale`.
     async fn fresh_enough<M: ReadEndpoint>(
         &self,
         settings: &Settings,

@@ -1,4 +1,4 @@
-//! Packets against a small catalog, for `tribune_fuzzing`.
+//! Fuzz entry point that serves DNS packets from a stub catalog, used by `tribune_fuzzing`.
 
 use super::listen;
 use super::{Endpoints, Place, Settings, Source};
@@ -10,7 +10,7 @@ use tribune_types::prepared_query::PreparedQueryExecuteResponse;
 use tribune_types::requests::IndexedCheckServiceNodes;
 use tribune_types::{CheckServiceNode, Node, NodeService, Result};
 
-/// A catalog in which there is one of everything, under any name.
+/// A stub catalog in which every name exists.
 #[derive(Clone)]
 struct Catalog {
     settings: Arc<Settings>,
@@ -83,15 +83,15 @@ impl Source for Catalog {
     }
 }
 
-/// Answers a packet: the first byte chooses the transport.
+/// Handles one packet. The first byte of `data` selects the transport.
 pub fn packet(data: &[u8]) {
     let Some((transport, packet)) = data.split_first() else { return };
     let protocol = if transport & 1 == 1 { Protocol::Tcp } else { Protocol::Udp };
     let client = SocketAddr::from(([127, 0, 0, 1], 5353));
     let answered = listen::answer(&Catalog::new(), packet.to_vec(), client, protocol).now_or_never();
-    let answer = answered.expect("without recursors nothing waits");
+    let answer = answered.expect("lookups complete immediately without recursors");
     if let Some(answer) = answer {
-        assert!(answer.len() >= 12, "an answer without a header");
-        assert_eq!(answer[..2], packet[..2], "an answer to another question");
+        assert!(answer.len() >= 12, "response has no header");
+        assert_eq!(answer[..2], packet[..2], "response ID does not match the query");
     }
 }

@@ -1,4 +1,5 @@
-//! Host names as addresses of nodes and instances: an alias, and what it leads to (`spec/dns.md` 8).
+//! Resolves nodes and instances whose address is a host name, using a CNAME and its target's
+//! records (`spec/dns.md` 8).
 
 use super::name;
 use super::records;
@@ -8,13 +9,13 @@ use super::resolve::{Lookups, Outcome, Query};
 use super::source::Source;
 use hickory_proto::rr::{Name, Record, RecordType};
 
-/// How many names a chain of aliases may have.
+/// Maximum length of a CNAME chain.
 const MAX_ALIASES: u8 = 3;
-/// Addresses of a host name that an answer takes when the client sent no EDNS.
+/// Maximum number of a host name's addresses in a response to a client without EDNS.
 const MAX_RESOLVED: usize = 5;
 
 impl<S: Source> Lookups<'_, S> {
-    /// CNAME to a host name and what it resolves to.
+    /// Returns a CNAME to `host`, followed by the records it resolves to.
     pub(super) async fn host(&self, owner: &Name, ttl: u32, host: &str, overwrite: Option<u32>) -> Vec<Record> {
         let Some(target) = records::name(host) else { return Vec::new() };
         let mut answers = vec![records::cname(owner, ttl, target)];
@@ -22,8 +23,9 @@ impl<S: Source> Lookups<'_, S> {
         answers
     }
 
-    /// Records of a host name of the type asked for, and the aliases before them: from our own data below our domains, else
-    /// from the recursors. For SRV and ANY these are the addresses of both families.
+    /// Resolves `host` to records of the queried type, preceded by any CNAMEs. Names in our domains
+    /// come from the catalog and others from the recursors. SRV and ANY queries return both A and
+    /// AAAA records.
     pub(super) async fn resolved(&self, host: &str, overwrite: Option<u32>) -> Vec<Record> {
         if self.depth >= MAX_ALIASES {
             tracing::error!(

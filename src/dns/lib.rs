@@ -1,8 +1,10 @@
-//! The DNS server: names to lookups to records (`spec/dns.md`).
+//! The DNS interface (`spec/dns.md`).
 //!
-//! `listen` owns sockets, `packets` what comes and goes by UDP, `name` the grammar, `resolve` the lookups, `hosts` the host
-//! names they lead to, `records` what they turn into, `reply` and `message` what of it goes out, `wire` its bytes, `recursor` everything
-//! outside our domains; `source` is the one window to the catalog.
+//! [`open`] and [`serve`] run the UDP and TCP listeners. A query name is parsed by [`name`] into a
+//! lookup, which is resolved against a [`Source`]; [`AgentSource`] is the implementation backed by
+//! the catalog. The results become records, are truncated to the client's size limit, and are
+//! encoded with name compression. Queries outside the configured domains are forwarded to
+//! recursors. [`Settings`] holds the DNS part of the agent's configuration.
 
 #![recursion_limit = "256"]
 

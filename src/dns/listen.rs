@@ -1,4 +1,4 @@
-//! Sockets and packets: UDP and TCP listeners, header checks (`spec/dns.md` 1).
+//! UDP and TCP listeners, and DNS header validation (`spec/dns.md` 1).
 
 use super::catalog::AgentSource;
 use super::message::{self, HEADER, bare_header};
@@ -26,13 +26,14 @@ use tribune_types::address_slots::AddressSlots;
 use tribune_types::error::os_text;
 use tribune_types::{Error, Result};
 
-/// Questions that wait for something (a leader, a recursor) at the same time; more are dropped.
+/// Maximum number of UDP queries concurrently waiting on I/O, such as an RPC or a recursor. Excess
+/// queries are dropped.
 const MAX_WAITING: usize = 4096;
-/// Open TCP connections; more are closed at once.
+/// Maximum number of open TCP connections. Excess connections are closed immediately.
 const MAX_CONNECTIONS: usize = 1024;
-/// Open TCP connections of one client address.
+/// Maximum number of open TCP connections per client IP.
 const MAX_CONNECTIONS_PER_CLIENT: usize = 128;
-/// Time that a TCP client may stay silent.
+/// Idle timeout for TCP connections.
 const TCP_IDLE: Duration = Duration::from_secs(8);
 
 /// Binds all DNS addresses of the agent and serves them until `stop` is set.
@@ -46,7 +47,8 @@ pub fn open(agent: Agent, stop: watch::Receiver<bool>) -> Opening {
 /// Binds `addresses`, UDP and TCP, and serves them from `source` until `stop` is set.
 ///
 /// # Errors
-/// `listen udp ADDR: bind: address already in use` and the like.
+/// Returns an error if an address cannot be bound, such as `listen udp ADDR: bind: address already
+/// in use`.
 pub async fn serve<S: Source>(
     source: S,
     addresses: &[SocketAddr],
@@ -83,13 +85,14 @@ async fn until_stopped(mut tasks: JoinSet<()>, mut stop: watch::Receiver<bool>) 
 
 async fn udp_loop<S: Source>(packets: Arc<Packets>, source: S, waiting: Arc<Semaphore>) {
     let (mut room, mut questions, mut answers) = (Packets::room(), Vec::new(), Vec::new());
-    // each question holds it, and this count is shared with no other loop
+    // Every query clones this `Arc`. Each loop has its own, to avoid contention on the reference
+    // count.
     let source = Arc::new(source);
     while packets.receive(&mut room, &mut questions).await.is_ok() {
         for (packet, asker) in questions.drain(..) {
             let source = source.clone();
-            let mut answer = Box::pin(async move { answer(&*source, packet, asker.client, Protocol::Udp).await });
-            match futures::poll!(&mut answer) {
+            let mut pending = Box::pin(async move { answer(&*source, packet, asker.client, Protocol::Udp).await });
+            match futures::poll!(&mut pending) {
                 Poll::Ready(Some(bytes)) => answers.push((bytes, asker)),
                 Poll::Ready(None) => {}
                 Poll::Pending => {
@@ -99,7 +102,7 @@ async fn udp_loop<S: Source>(packets: Arc<Packets>, source: S, waiting: Arc<Sema
                     };
                     let packets = packets.clone();
                     tokio::spawn(async move {
-                        if let Some(bytes) = answer.await {
+                        if let Some(bytes) = pending.await {
                             send(&packets, &bytes, asker).await;
                         }
                         drop(permit);
@@ -160,7 +163,7 @@ async fn tcp_client<S: Source>(mut stream: TcpStream, client: SocketAddr, source
     }
 }
 
-/// What a client must do within its time.
+/// Applies the idle timeout to one TCP read or write.
 async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match tokio::time::timeout(TCP_IDLE, step).await {
         Ok(done) => done,
@@ -171,12 +174,12 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> 
     }
 }
 
-/// The answer to a packet that came another way than through the sockets here; `None` when it is no question.
+/// Handles a packet received outside these listeners. Returns `None` if it is not a query.
 pub async fn answer_packet<S: Source>(source: &S, packet: Vec<u8>, client: SocketAddr, udp: bool) -> Option<Vec<u8>> {
     answer(source, packet, client, if udp { Protocol::Udp } else { Protocol::Tcp }).await
 }
 
-/// The answer to a packet; `None` drops it.
+/// Returns the response to a packet, or `None` to drop it.
 pub(super) async fn answer<S: Source>(
     source: &S,
     packet: Vec<u8>,
@@ -228,7 +231,7 @@ pub(super) async fn answer<S: Source>(
     bytes
 }
 
-/// What a header alone is refused with.
+/// Returns the error code for a header with an unsupported opcode or invalid section counts.
 fn refuse_header(packet: &[u8]) -> Option<ResponseCode> {
     let count = |at: usize| u16::from_be_bytes([packet[at], packet[at + 1]]);
     let opcode = packet[2] >> 3 & 15;

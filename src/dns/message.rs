@@ -1,4 +1,5 @@
-//! From a reply to the bytes that go out: header, EDNS, and never more than the client takes (`spec/dns.md` 9).
+//! Builds DNS response messages: header, EDNS, and truncation to the client's size limit
+//! (`spec/dns.md` 9).
 
 use super::reply::{Reply, keep_first};
 use super::settings::Settings;
@@ -8,32 +9,32 @@ use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{Record, RecordType};
 use hickory_server::server::Request;
 
-/// Bytes of a header.
+/// Size of a DNS header in bytes.
 pub const HEADER: usize = 12;
-/// Most answers that the reference sends to clients that take no more than [`MIN_UDP_SIZE`].
+/// Maximum number of answer records that Consul sends to a client limited to [`MIN_UDP_SIZE`].
 const MAX_UDP_ANSWERS: usize = 8;
-/// Bytes that every client takes (RFC 1035 4.2.1).
+/// UDP payload size that every client accepts (RFC 1035, section 4.2.1).
 const MIN_UDP_SIZE: u16 = 512;
-/// Bytes of the largest UDP packet over IPv4.
+/// Maximum UDP payload size over IPv4.
 const MAX_UDP_SIZE: u16 = 65_507;
-/// Most answers over TCP.
+/// Maximum number of answer records over TCP.
 const MAX_TCP_ANSWERS: usize = 4096;
-/// Most SRV answers over TCP.
+/// Maximum number of SRV answer records over TCP.
 const MAX_TCP_SRV_ANSWERS: usize = 1024;
 /// The TC bit in the third byte of a header.
 const TRUNCATED: u8 = 2;
 
-/// An answer on its way out.
+/// Encodes a response within a size limit.
 struct Draft<'a> {
     request: &'a Request,
     settings: &'a Settings,
     metadata: Metadata,
     edns: Option<Edns>,
-    /// Most bytes.
+    /// Maximum message size in bytes.
     size: u16,
 }
 
-/// The message for a reply: whole, or with as many answers as there is room for.
+/// Encodes a reply, dropping records as needed to fit the client's size limit.
 pub fn encode(
     request: &Request,
     settings: &Settings,
@@ -79,7 +80,8 @@ pub fn encode(
             size = bytes.len(),
             "DNS response too large, truncated",
         );
-        // Nothing but aliases would look like a name without addresses: such an answer always sends the client to TCP.
+        // A response with only CNAMEs would look like a name without addresses, so always set TC to
+        // make the client retry over TCP.
         if settings.dns.enable_truncate || had_data && !has_data(&reply.answers[..kept]) {
             bytes[2] |= TRUNCATED;
         }
@@ -87,14 +89,14 @@ pub fn encode(
     Some(bytes)
 }
 
-/// REFUSED, for names that nobody here answers for.
+/// Encodes a REFUSED response, for names outside our domains when there are no recursors.
 pub fn refused(request: &Request, settings: &Settings) -> Option<Vec<u8>> {
     let mut metadata = Metadata::response_from_request(&request.metadata);
     metadata.response_code = ResponseCode::Refused;
     Draft { request, settings, metadata, edns: None, size: MIN_UDP_SIZE }.emit(&[], &[], &[])
 }
 
-/// A header without sections: id, opcode and RD of the question.
+/// Builds a header-only response that echoes the query's ID, opcode and RD flag.
 pub fn bare_header(packet: &[u8], code: ResponseCode) -> Vec<u8> {
     let mut header = vec![0; HEADER];
     header[..2].copy_from_slice(&packet[..2]);
@@ -103,7 +105,7 @@ pub fn bare_header(packet: &[u8], code: ResponseCode) -> Vec<u8> {
     header
 }
 
-/// The subnet that the client says it asks for.
+/// Returns the query's EDNS Client Subnet (ECS) option.
 pub fn subnet(request: &Request) -> Option<&ClientSubnet> {
     match request.edns.as_ref()?.option(EdnsCode::Subnet)? {
         EdnsOption::Subnet(subnet) => Some(subnet),
@@ -111,7 +113,8 @@ pub fn subnet(request: &Request) -> Option<&ClientSubnet> {
     }
 }
 
-/// The client's size, and its subnet: with scope 0, or `scoped` to all of it.
+/// Builds the response's OPT record, echoing the client's payload size and subnet. The ECS scope is
+/// the full source prefix if `scoped`, and 0 otherwise.
 fn echo(edns: &Edns, scoped: bool) -> Edns {
     let mut answer = Edns::new();
     answer.set_max_payload(edns.max_payload());
@@ -123,15 +126,16 @@ fn echo(edns: &Edns, scoped: bool) -> Edns {
     answer
 }
 
-/// Something beside aliases.
+/// Returns whether there is any record other than a CNAME.
 fn has_data(answers: &[Record]) -> bool {
     answers.iter().any(|record| record.record_type() != RecordType::CNAME)
 }
 
 impl Draft<'_> {
-    /// The message with the largest number of answers that fits, and that number.
+    /// Encodes the message with as many answer records as fit, and returns that count.
     ///
-    /// AUTHORITY goes first, and what ADDITIONAL has beside addresses of targets; the addresses of the last answer before it.
+    /// The authority section is dropped first, along with additional records other than target
+    /// addresses. If only one answer remains, its addresses are dropped before the answer itself.
     fn cut(&self, reply: &Reply) -> Option<(Vec<u8>, usize)> {
         let first = |count: usize| self.emit(&reply.answers[..count], &[], &reply.additionals_of(count));
         let (mut fits, mut above) = (None, reply.answers.len() + 1);
@@ -147,7 +151,7 @@ impl Draft<'_> {
         fits.or_else(|| alone(1)).or_else(|| alone(0))
     }
 
-    /// The message, or none when it would be larger than the client takes.
+    /// Encodes the message, or returns `None` if it exceeds the size limit.
     fn emit(&self, answers: &[Record], authorities: &[Record], additionals: &[&Record]) -> Option<Vec<u8>> {
         let questions = self.request.queries.queries();
         let count = |records: usize| u16::try_from(records).ok();
@@ -206,7 +210,7 @@ mod tests {
         settings
     }
 
-    /// `count` answers of a type, each with what belongs to it.
+    /// Builds a reply with `aliases` CNAMEs, `count` answer records and their additional records.
     fn reply(owner: &Name, kind: RecordType, count: usize, aliases: usize) -> Reply {
         let mut reply = Reply::default();
         let mut owner = owner.clone();
@@ -234,7 +238,7 @@ mod tests {
     }
 
     fn answered(request: &Request, settings: &Settings, reply: Reply, udp: bool) -> (Message, usize) {
-        let bytes = encode(request, settings, reply, udp, true).expect("an answer");
+        let bytes = encode(request, settings, reply, udp, true).expect("a response");
         (Message::from_vec(&bytes).expect("a DNS message"), bytes.len())
     }
 
@@ -271,7 +275,8 @@ mod tests {
                 prop_assert!(message.additionals.len() == kept || kept <= 1, "each target has its address");
             }
             if kept < wanted {
-                // with one answer more, and its address, it would have been too large; names may become pointers
+                // One more answer and its address must not have fit. This is an upper bound, since
+                // names may be compressed.
                 let next = &reply(&owner, kind, count, aliases).answers[kept];
                 let address = if kind == RecordType::SRV { 16 + name("node-4999.node.dc1.consul").len() } else { 0 };
                 let more = next.to_bytes().expect("a record").len() + address;

@@ -1,6 +1,6 @@
-//! The grammar of query names: which lookup a name asks for (`spec/dns.md` 2).
+//! Parses query names into lookups (`spec/dns.md` 2).
 
-/// What a name under our domain asks for.
+/// The lookup that a name in our domain requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lookup {
     /// Healthy instances of a service, with a tag if given.
@@ -20,7 +20,7 @@ pub enum Lookup {
         /// Service name.
         name: String,
     },
-    /// Virtual address of a service.
+    /// The virtual IP of a service.
     Virtual {
         /// Service name.
         name: String,
@@ -35,32 +35,32 @@ pub enum Lookup {
         /// Name or id.
         name: String,
     },
-    /// An address spelled in hex.
+    /// A hex-encoded IP address.
     Addr {
-        /// The digits.
+        /// The hex digits.
         hex: String,
     },
-    /// Nothing of its own: the name stands above others, as `service.consul` does.
+    /// An empty non-terminal, such as `service.consul`, which has subdomains but no records.
     Branch,
 }
 
 /// A parsed name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryName {
-    /// What it asks for.
+    /// The requested lookup.
     pub lookup: Lookup,
-    /// Datacenter, empty for the own one.
+    /// Datacenter, or empty for the local one.
     pub datacenter: String,
     /// Cluster peer, empty for local data.
     pub peer: String,
 }
 
-/// The words that fix the kind of a lookup.
+/// Labels that determine the type of a lookup.
 const KEYWORDS: [&str; 7] = ["service", "connect", "virtual", "ingress", "node", "query", "addr"];
 
-/// The part of `name` left of the domain, and the domain as written; `name` has no final dot.
+/// Splits `name` into the labels before the domain and the domain in its original case.
 ///
-/// Both domains are lower case without final dot; the longer match wins.
+/// `name` has no trailing dot, and `domains` are lower case without one. The longest match wins.
 pub fn split_domain<'a>(name: &'a str, domains: &[&str]) -> Option<(&'a str, &'a str)> {
     domains
         .iter()
@@ -80,10 +80,10 @@ pub fn split_domain<'a>(name: &'a str, domains: &[&str]) -> Option<(&'a str, &'a
         .max_by_key(|(_, tail)| tail.len())
 }
 
-/// Parses the part left of the domain; `None` is an invalid name.
+/// Parses the labels before the domain. Returns `None` if the name is invalid.
 ///
-/// What a name means does not depend on the type asked for: a resolver that is told of one type that the name does not exist
-/// believes it for all.
+/// The result does not depend on the query type, because resolvers cache NXDOMAIN for all types of
+/// a name.
 pub fn parse(left: &str) -> Option<QueryName> {
     let left = left.to_ascii_lowercase();
     let labels: Vec<&str> = left.split('.').filter(|label| !label.is_empty()).collect();
@@ -91,7 +91,7 @@ pub fn parse(left: &str) -> Option<QueryName> {
     let (kind, parts, suffixes) = match keyword {
         Some(at) => (labels[at], &labels[..at], &labels[at + 1..]),
         None => match labels.iter().rposition(|label| label.starts_with('_')) {
-            // `_tcp.consul`, above `_web._tcp.consul`
+            // `_tcp.consul` is the parent of `_web._tcp.consul`.
             Some(0) => ("service", &labels[..0], &labels[1..]),
             Some(at) => ("service", &labels[..=at], &labels[at + 1..]),
             None => return branch(&labels),
@@ -102,7 +102,8 @@ pub fn parse(left: &str) -> Option<QueryName> {
     Some(QueryName { lookup, datacenter, peer })
 }
 
-/// The domain itself, a datacenter or a peer, and what stands between them in `web.service.dc1.dc.consul`.
+/// Parses a name without a keyword: the domain itself, a datacenter, a peer, or the bare `dc` or
+/// `peer` label.
 fn branch(labels: &[&str]) -> Option<QueryName> {
     let datacenter = match labels {
         [] | ["dc" | "peer"] | [_, "peer"] => "",
@@ -129,7 +130,7 @@ fn lookup(kind: &str, parts: &[&str]) -> Option<Lookup> {
     })
 }
 
-/// `[<tag>.]<service>` or `_<service>._<tag>` (RFC 2782).
+/// Parses `[<tag>.]<service>` or `_<service>._<tag>` (RFC 2782).
 fn service(parts: &[&str]) -> Option<Lookup> {
     if let [name, tag] = parts
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))
@@ -142,7 +143,7 @@ fn service(parts: &[&str]) -> Option<Lookup> {
     Some(Lookup::Service { name: (*name).to_owned(), tag })
 }
 
-/// `<name>` with dots, or `_<name>._tcp`.
+/// Parses a prepared query name, which may contain dots, or `_<name>._tcp`.
 fn query(parts: &[&str]) -> Option<String> {
     match parts {
         [first, .., last] if first.starts_with('_') && last.starts_with('_') => {
@@ -152,7 +153,7 @@ fn query(parts: &[&str]) -> Option<String> {
     }
 }
 
-/// Datacenter and peer from the labels right of the keyword.
+/// Parses the datacenter and peer from the labels after the keyword.
 fn locality(lookup: &Lookup, suffixes: &[&str]) -> Option<(String, String)> {
     let none = String::new;
     match (lookup, suffixes) {

@@ -1,9 +1,11 @@
-//! UDP packets whose answers leave from the address that was asked.
+//! Batched UDP I/O that replies from the address the query was sent to.
 //!
-//! On a machine with several addresses the system chooses one of them for the answer of a socket that listens on all, and
-//! clients drop what comes from another than they asked.
+//! For a socket bound to a wildcard address on a multihomed host, the kernel may pick a different
+//! source address, and clients drop such responses. `IP_PKTINFO` and `IPV6_PKTINFO` pin the source
+//! address.
 //!
-//! One call to the system takes all packets that wait, up to [`BATCH`], and also tells that there are no more; one more sends their answers.
+//! One `recvmmsg` call reads up to [`BATCH_SIZE`] packets and shows whether more are queued. One
+//! `sendmmsg` call sends the responses.
 
 use nix::libc;
 use nix::sys::socket::{
@@ -17,32 +19,32 @@ use std::os::fd::{AsRawFd, RawFd};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// Packets that one call takes.
+/// Maximum number of packets read per system call.
 pub const BATCH: usize = 16;
-/// Bytes of the largest packet.
+/// Maximum packet size.
 const LARGEST: usize = 65_535;
 
-/// Who asked, and which of our addresses.
+/// The client of a query and the local address it was sent to.
 #[derive(Clone, Copy, Debug)]
 pub struct Asker {
-    /// Address of the client, as the socket shows it.
+    /// The client's address, as reported by the socket.
     pub client: SocketAddr,
-    /// None on sockets that have one address.
+    /// The query's destination address. `None` if the socket is bound to a specific address.
     asked: Option<IpAddr>,
 }
 
-/// A UDP socket.
+/// A UDP socket with batched I/O.
 pub struct Packets {
     socket: UdpSocket,
-    /// It listens on all addresses.
+    /// Whether the socket is bound to a wildcard address.
     has_many: bool,
 }
 
 impl Packets {
-    /// Takes over a bound socket.
+    /// Wraps a bound socket.
     ///
     /// # Errors
-    /// The system does not tell which address is asked.
+    /// Returns an error if packet info cannot be enabled on a wildcard socket.
     pub fn new(socket: UdpSocket) -> io::Result<Packets> {
         let bound = socket.local_addr()?;
         let has_many = bound.ip().is_unspecified();
@@ -54,35 +56,36 @@ impl Packets {
         Ok(Packets { socket, has_many })
     }
 
-    /// Room for the packets of one call. Pages of it that no packet reaches take no memory.
+    /// Allocates the receive buffer for one batch. Pages that no packet touches use no memory.
     pub fn room() -> Vec<u8> {
         vec![0; BATCH * LARGEST]
     }
 
-    /// Waits for packets and takes those that are there.
+    /// Waits for packets and reads a batch into `packets`.
     ///
     /// # Errors
-    /// The socket is broken.
+    /// Returns an error if waiting for readiness fails.
     pub async fn receive(&self, room: &mut [u8], packets: &mut Vec<(Vec<u8>, Asker)>) -> io::Result<()> {
         while packets.is_empty() {
             self.socket.readable().await?;
             let taken = self.socket.try_io(Interest::READABLE, || {
                 match receive(self.socket.as_raw_fd(), self.has_many, room, packets)? {
                     BATCH => Ok(()),
-                    // there are no more: the next call can wait until the system tells of some
+                    // The queue is drained, so clear readiness to save a system call.
                     _ => Err(io::ErrorKind::WouldBlock.into()),
                 }
             });
             if taken.is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock) {
-                // of an earlier answer, and no reason to stop
+                // The error belongs to an earlier response, so keep receiving.
                 tokio::task::yield_now().await;
             }
         }
         Ok(())
     }
 
-    /// Sends the first of these answers with one call to the system, and says how many. The others are for [`Packets::send`], which waits for
-    /// room, tells of errors, and can name the address that an answer leaves from.
+    /// Sends a prefix of `responses` in one system call and returns how many were sent. Pass the
+    /// rest to [`BatchSocket::send`], which waits for buffer space, reports errors and sets the
+    /// source address.
     pub fn send_together(&self, answers: &[(Vec<u8>, Asker)]) -> usize {
         if self.has_many || answers.len() < 2 {
             return 0;
@@ -95,10 +98,10 @@ impl Packets {
         sendmmsg(&self.socket, &mut messages.collect::<Vec<_>>(), SendFlags::DONTWAIT).unwrap_or(0)
     }
 
-    /// Sends an answer.
+    /// Sends one response.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Returns an error if the system call fails.
     pub async fn send(&self, bytes: &[u8], to: Asker) -> io::Result<()> {
         loop {
             let sent = match to.asked {
@@ -116,9 +119,9 @@ impl Packets {
     }
 }
 
-/// Takes up to [`BATCH`] packets; how many there were.
+/// Reads up to [`BATCH_SIZE`] packets and returns how many there were.
 fn receive(socket: RawFd, tells: bool, room: &mut [u8], packets: &mut Vec<(Vec<u8>, Asker)>) -> io::Result<usize> {
-    // new each time: what the system writes into them is not what they have to say the next time
+    // Allocate new headers for each call, because the kernel overwrites their length fields.
     let space = tells.then(|| nix::cmsg_space!(libc::in6_pktinfo));
     let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(BATCH, space);
     let mut rooms = room.chunks_exact_mut(LARGEST);
@@ -169,16 +172,16 @@ mod tests {
 
     #[tokio::test]
     async fn the_asked_address_answers() {
-        // the other one is on its own where the first names all of its family
+        // Listing an IPv6 listener as well restricts the wildcard socket to its own family.
         let other = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 0));
         for all in [&[][..], &[other]] {
             let socket = sockets::udp(SocketAddr::from(([0, 0, 0, 0], 0)), all).expect("a socket");
             let port = socket.local_addr().expect("bound").port();
-            let packets = Packets::new(socket).expect("addresses are told");
+            let packets = Packets::new(socket).expect("packet info is enabled");
             for asked in ["127.0.0.1", "127.7.7.7"] {
                 let client = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
                 client.connect((asked, port)).await.expect("a route");
-                client.send(b"question").await.expect("it goes out");
+                client.send(b"question").await.expect("send succeeds");
                 let mut received = Vec::new();
                 packets.receive(&mut Packets::room(), &mut received).await.expect("a packet");
                 let [(packet, asker)] = &received[..] else { panic!("{received:?}") };
@@ -186,10 +189,10 @@ mod tests {
                     (&packet[..], sockets::plain(asker.client)),
                     (&b"question"[..], client.local_addr().expect("bound"))
                 );
-                packets.send(b"answer", *asker).await.expect("it goes out");
+                packets.send(b"answer", *asker).await.expect("send succeeds");
                 let mut buffer = [0; 64];
                 let received = tokio::time::timeout(std::time::Duration::from_secs(30), client.recv(&mut buffer));
-                assert_eq!(received.await.expect("from the address that was asked").expect("a packet"), 6);
+                assert_eq!(received.await.expect("a response from the queried address").expect("a packet"), 6);
             }
         }
     }
@@ -202,7 +205,7 @@ mod tests {
         let to = |client: usize| Asker { client: clients[client].local_addr().expect("bound"), asked: None };
         let answers = [(vec![0], to(0)), (vec![0; 2], to(1)), (vec![0; LARGEST], to(0)), (vec![0], to(1))];
         assert_eq!(packets.send_together(&answers), 2);
-        assert_eq!(clients.each_ref().map(|client| client.recv(&mut [0; 9]).expect("an answer")), [1, 2]);
+        assert_eq!(clients.each_ref().map(|client| client.recv(&mut [0; 9]).expect("a response")), [1, 2]);
     }
 
     #[tokio::test]
@@ -215,7 +218,7 @@ mod tests {
         for sizes in [&[BATCH, BATCH, 3][..], &[1], &[BATCH], &[2]] {
             let all: usize = sizes.iter().sum();
             for number in 0..all {
-                client.send(&[number as u8]).await.expect("it goes out");
+                client.send(&[number as u8]).await.expect("send succeeds");
             }
             let (mut taken, mut numbers) = (Vec::new(), Vec::new());
             while numbers.len() < all {

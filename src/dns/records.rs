@@ -1,4 +1,5 @@
-//! From catalog rows to records: address selection, SRV targets, metadata as TXT, weights (`spec/dns.md` 3, 4).
+//! Converts catalog rows to DNS records: address selection, SRV targets, metadata TXT records and
+//! weights (`spec/dns.md` 3, 4).
 
 use super::settings::Settings;
 use hickory_proto::rr::rdata::{A, AAAA, CNAME, SOA, SRV, TXT};
@@ -9,31 +10,29 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tribune_types::{CheckServiceNode, CheckStatus, Node, NodeService, wan};
 
-/// Most bytes of a label (RFC 1035 2.3.4).
+/// Maximum label length in bytes (RFC 1035, section 2.3.4).
 const MAX_LABEL: u8 = 63;
 
 /// The address chosen for an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Endpoint<'a> {
-    /// The node's own address: SRV points to the node's name.
+    /// The node's primary address. The SRV target is the node's name.
     Node(IpAddr),
-    /// Any other IP: SRV points to a hex name.
+    /// Any other IP address. The SRV target is a hex-encoded `.addr` name.
     Ip(IpAddr),
-    /// A host name: CNAME, or SRV target.
+    /// A host name, used as the CNAME or SRV target.
     Host(&'a str),
 }
 
-/// Builds names without escapes: every dot separates labels.
-///
-/// # Errors
-/// `None` for labels over 63 bytes or names over 255.
+/// Builds a name without processing escapes, so every dot separates labels. Returns `None` if a
+/// label exceeds 63 bytes or the name exceeds 255.
 pub fn name(text: &str) -> Option<Name> {
     name_of(&[text])
 }
 
-/// [`name`] of several parts with dots between them.
+/// Builds a [`name`] from parts joined by dots.
 pub fn name_of(parts: &[&str]) -> Option<Name> {
-    // by way of its bytes in a message: `Name::from_labels` makes several lists on its way
+    // Go through the wire format, because `Name::from_labels` makes several allocations.
     let mut bytes = SmallVec::<[u8; 64]>::new();
     for part in parts {
         for label in part.as_bytes().split(|letter| *letter == b'.').filter(|label| !label.is_empty()) {
@@ -45,13 +44,13 @@ pub fn name_of(parts: &[&str]) -> Option<Name> {
     Name::from_bytes(&bytes).ok()
 }
 
-/// A name as text, without the final dot.
+/// Formats a name without the trailing dot.
 pub fn text(name: &Name) -> String {
     let mut text = String::with_capacity(name.len());
     for label in name {
         let is_plain = |letter: &u8| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'_');
         if label.starts_with(b"-") || !label.iter().all(is_plain) {
-            // it has escapes
+            // The label needs escaping.
             return name.to_ascii().trim_end_matches('.').to_owned();
         }
         text.extend(label.iter().copied().map(char::from));
@@ -61,7 +60,7 @@ pub fn text(name: &Name) -> String {
     text
 }
 
-/// An A or AAAA record; `None` when the family does not fit the question.
+/// Builds an A or AAAA record. Returns `None` if the IP family does not match the query type.
 pub fn address(owner: &Name, ttl: u32, ip: IpAddr, kind: RecordType) -> Option<Record> {
     let data = match (ip, kind) {
         (IpAddr::V4(_), RecordType::AAAA) | (IpAddr::V6(_), RecordType::A) => return None,
@@ -74,17 +73,17 @@ pub fn address(owner: &Name, ttl: u32, ip: IpAddr, kind: RecordType) -> Option<R
     Some(Record::from_rdata(owner.clone(), ttl, data))
 }
 
-/// A CNAME record.
+/// Builds a CNAME record.
 pub fn cname(owner: &Name, ttl: u32, target: Name) -> Record {
     Record::from_rdata(owner.clone(), ttl, RData::CNAME(CNAME(target)))
 }
 
-/// An SRV record with priority 1.
+/// Builds an SRV record with priority 1.
 pub fn srv(owner: &Name, ttl: u32, weight: u16, port: u16, target: Name) -> Record {
     Record::from_rdata(owner.clone(), ttl, RData::SRV(SRV::new(1, weight, port, target)))
 }
 
-/// The SOA of a zone; its names are below `domain`.
+/// Builds the SOA record of `zone`, with MNAME and RNAME under `domain`.
 pub fn soa(settings: &Settings, zone: &str, domain: &str) -> Option<Record> {
     let serial = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as u32);
     let values = settings.dns.soa;
@@ -100,7 +99,8 @@ pub fn soa(settings: &Settings, zone: &str, domain: &str) -> Option<Record> {
     Some(Record::from_rdata(name(zone)?, values.min_ttl, RData::SOA(data)))
 }
 
-/// Metadata of a node as TXT records (RFC 1464; keys with `rfc1035-` give the bare value).
+/// Returns a node's metadata as TXT records (RFC 1464). Keys that start with `rfc1035-` yield only
+/// the value.
 pub fn metadata(owner: &Name, ttl: u32, node: &Node) -> Vec<Record> {
     node.meta
         .iter()
@@ -129,10 +129,11 @@ fn rfc1464_key(key: &str) -> String {
     quoted
 }
 
-/// One of the candidate addresses, by the type asked for.
+/// Selects an address for the query type.
 ///
-/// `wan`, the one for other datacenters, wins unless it is an IP address of the other family: agents fill in `wan_ipv4` from
-/// the address in the own network, which nobody reaches from there.
+/// The `wan` address wins unless it is an IP of the wrong family. It takes precedence over
+/// `wan_ipv4` because agents default that tag to the LAN address, which other datacenters cannot
+/// reach.
 fn pick<'a>(
     default: &'a str,
     wan: Option<&'a str>,
@@ -153,16 +154,16 @@ fn pick<'a>(
     }
 }
 
-/// Names of the tagged addresses by family: IPv4, IPv6.
+/// Tagged address keys, as (IPv4, IPv6).
 const LAN: (&str, &str) = ("lan_ipv4", "lan_ipv6");
 const WAN: (&str, &str) = ("wan_ipv4", "wan_ipv6");
 
-/// Whether WAN addresses are used for rows of this datacenter.
+/// Returns whether to use WAN addresses for rows from this datacenter.
 pub fn translate(settings: &Settings, datacenter: &str) -> bool {
     settings.translate_wan_addrs && !datacenter.eq_ignore_ascii_case(&settings.datacenter)
 }
 
-/// The node's address for a question.
+/// Returns the node's address for the query type.
 pub fn node_address(node: &Node, kind: RecordType, wan: bool) -> &str {
     let (v4, v6) = if wan { WAN } else { LAN };
     let tagged = |key: &str| node.tagged_addresses.as_ref().and_then(|map| map.get(key)).map(String::as_str);
@@ -170,7 +171,7 @@ pub fn node_address(node: &Node, kind: RecordType, wan: bool) -> &str {
     pick(&node.address, far, tagged(v4), tagged(v6), kind)
 }
 
-/// The service's own address for a question; empty when it has none.
+/// Returns the service's address for the query type, or an empty string if it has none.
 fn service_address(service: &NodeService, kind: RecordType, wan: bool) -> &str {
     let (v4, v6) = if wan { WAN } else { LAN };
     let tagged = |key: &str| {
@@ -180,13 +181,13 @@ fn service_address(service: &NodeService, kind: RecordType, wan: bool) -> &str {
     pick(&service.address, far, tagged(v4), tagged(v6), kind)
 }
 
-/// The port of SRV records.
+/// Returns the port for SRV records.
 pub fn port(service: &NodeService, wan: bool) -> u16 {
     let port = wan::service_port(&service.tagged_addresses).filter(|_| wan).unwrap_or(service.port);
     u16::try_from(port).unwrap_or(0)
 }
 
-/// The address of an instance, by the table of `spec/dns.md` 4.1; `None` when it has none at all.
+/// Selects an instance's address as in `spec/dns.md` 4.1. Returns `None` if it has no address.
 pub fn endpoint<'a>(row: &'a CheckServiceNode, question: &str, kind: RecordType, wan: bool) -> Option<Endpoint<'a>> {
     let node = node_address(&row.node, kind, wan);
     let service = service_address(&row.service, kind, wan);
@@ -210,7 +211,7 @@ pub fn endpoint<'a>(row: &'a CheckServiceNode, question: &str, kind: RecordType,
     Some(Endpoint::Host(service))
 }
 
-/// `<hex>.addr.<dc>.<domain>` of an address.
+/// Builds the name `<hex>.addr.<dc>.<domain>` for an address.
 pub fn hex_name(ip: IpAddr, datacenter: &str, domain: &str) -> Option<Name> {
     let hex = match ip {
         IpAddr::V4(v4) => format!("{:08x}", v4.to_bits()),
@@ -219,7 +220,7 @@ pub fn hex_name(ip: IpAddr, datacenter: &str, domain: &str) -> Option<Name> {
     name_of(&[&hex, "addr", datacenter, domain])
 }
 
-/// The address that a hex name spells.
+/// Decodes a hex-encoded IP address.
 pub fn hex_address(hex: &str) -> Option<IpAddr> {
     let byte = |at: usize| hex.get(at * 2..at * 2 + 2).and_then(|pair| u8::from_str_radix(pair, 16).ok());
     if !hex.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -238,7 +239,7 @@ pub fn hex_address(hex: &str) -> Option<IpAddr> {
     }
 }
 
-/// Whether an instance may be answered with.
+/// Returns whether an instance is healthy enough to appear in a response.
 pub fn healthy(row: &CheckServiceNode, only_passing: bool) -> bool {
     row.checks.iter().all(|check| match check.known_status() {
         Some(CheckStatus::Passing) => true,
@@ -247,7 +248,7 @@ pub fn healthy(row: &CheckServiceNode, only_passing: bool) -> bool {
     })
 }
 
-/// SRV weight of an instance (`spec/dns.md` 4.4).
+/// Returns an instance's SRV weight (`spec/dns.md` 4.4).
 pub fn weight(row: &CheckServiceNode) -> u16 {
     let worst = row.checks.iter().filter_map(|check| check.known_status()).max().unwrap_or(CheckStatus::Passing);
     let weights = row.service.weights.unwrap_or_default();
@@ -304,7 +305,7 @@ mod tests {
         assert_eq!(endpoint(&row, "q", RecordType::SRV, false), Some(Endpoint::Ip(v6)));
     }
 
-    /// What an agent stores of `Address = 10.0.0.2` and a `wan` address, asked by another datacenter.
+    /// Uses the tags that an agent stores for `Address = 10.0.0.2` plus a `wan` address.
     #[test]
     fn other_datacenters_get_the_wan_address_of_each_family_and_its_port() {
         let tagged = |pairs: &[(&str, &str, i64)]| {
@@ -338,7 +339,7 @@ mod tests {
             assert_eq!(text(&name), name.to_ascii().trim_end_matches('.'));
         }
         assert!(name(&"a.".repeat(127)).is_some());
-        // a length of 192 would be read as a pointer
+        // A length of 192 would be read as a compression pointer.
         for given in ["a".repeat(64), "a".repeat(192), "a".repeat(257), "a.".repeat(128)] {
             assert_eq!(name(&given), None);
         }

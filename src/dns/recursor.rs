@@ -1,4 +1,4 @@
-//! Questions outside our domains, handed to the configured recursors (`spec/dns.md` 8).
+//! Forwards queries outside our domains to the configured recursors (`spec/dns.md` 8).
 
 use super::message::HEADER;
 use super::settings::Settings;
@@ -12,7 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tribune_config::RecursorStrategy;
 
-/// Sends the client's packet on and returns the first usable answer; `None` when all recursors failed.
+/// Forwards the client's packet and returns the first usable response, or `None` if all recursors
+/// fail.
 pub async fn forward(settings: &Settings, packet: &[u8], udp: bool) -> Option<Vec<u8>> {
     if settings.recursors.is_empty() {
         return None;
@@ -31,12 +32,13 @@ pub async fn forward(settings: &Settings, packet: &[u8], udp: bool) -> Option<Ve
     None
 }
 
-/// Records of these types of a name outside our domains, and the aliases before them; empty when nobody answers.
+/// Resolves an external name to records of the given types, including CNAMEs. Returns no records if
+/// all recursors fail.
 pub async fn resolve(settings: &Settings, name: &Name, kinds: &[RecordType]) -> Vec<Record> {
     let mut records: Vec<Record> = Vec::new();
     for found in join_all(kinds.iter().map(|kind| records_of(settings, name, *kind))).await {
         for record in found {
-            // each type comes with the same aliases
+            // The response for each type repeats the same CNAMEs.
             if !records.contains(&record) {
                 records.push(record);
             }
@@ -69,7 +71,8 @@ fn order(settings: &Settings) -> Vec<String> {
     recursors
 }
 
-/// NOERROR and NXDOMAIN are answers; anything else asks for the next recursor.
+/// Returns whether a response is final: NOERROR, NXDOMAIN or truncated. Otherwise the next recursor
+/// is tried.
 fn usable(answer: &[u8]) -> bool {
     let (Some(flags), true) = (answer.get(2..4), answer.len() >= HEADER) else { return false };
     let (truncated, code) = (flags[0] & 2 != 0, flags[1] & 15);

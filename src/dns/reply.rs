@@ -1,37 +1,38 @@
-//! The records of an answer, and which of them are left when there is no room for all (`spec/dns.md` 9).
+//! The records of a DNS response, and helpers for truncating them (`spec/dns.md` 9).
 
 use foldhash::HashSet;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
-/// Records of an answer.
+/// The response code and records of a response.
 #[derive(Debug, Default)]
 pub struct Reply {
     /// Response code.
     pub code: ResponseCode,
-    /// ANSWER.
+    /// The answer section.
     pub answers: Vec<Record>,
-    /// AUTHORITY.
+    /// The authority section.
     pub authorities: Vec<Record>,
-    /// ADDITIONAL, without OPT.
+    /// The additional section, without the OPT record.
     pub additionals: Vec<Record>,
-    /// The answer may be another one for clients elsewhere.
+    /// Whether the response depends on the client's subnet.
     pub for_subnet: bool,
 }
 
 impl Reply {
-    /// An empty answer with a code.
+    /// Creates an empty reply with the given code.
     pub fn code(code: ResponseCode) -> Reply {
         Reply { code, ..Reply::default() }
     }
 
-    /// The records of ADDITIONAL that the first `count` answers lead to: addresses of SRV targets, also behind aliases.
+    /// Returns the additional records needed by the first `count` answers: the addresses of SRV
+    /// targets, following CNAMEs.
     pub fn additionals_of(&self, count: usize) -> Vec<&Record> {
         let mut wanted: HashSet<&Name> = self.answers[..count].iter().filter_map(target).collect();
         let mut found = Vec::new();
         for record in &self.additionals {
             if is_address(record) && wanted.contains(&record.name) {
-                // what an alias points to stands behind it
+                // A CNAME's target records come later in the section.
                 wanted.extend(target(record));
                 found.push(record);
             }
@@ -40,12 +41,13 @@ impl Reply {
     }
 }
 
-/// An address, or an alias on the way to one.
+/// Returns whether a record is an A, AAAA or CNAME.
 pub fn is_address(record: &Record) -> bool {
     matches!(record.record_type(), RecordType::A | RecordType::AAAA | RecordType::CNAME)
 }
 
-/// Keeps the first `most` records and all aliases: without these nobody knows whose addresses they are.
+/// Keeps the first `limit` records plus all CNAMEs, which are needed to link the addresses to the
+/// query name.
 pub fn keep_first(records: &mut Vec<Record>, most: usize) {
     let mut kept = 0;
     records.retain(|record| {
@@ -55,7 +57,7 @@ pub fn keep_first(records: &mut Vec<Record>, most: usize) {
     });
 }
 
-/// The name that a record points to.
+/// Returns the target of an SRV or CNAME record.
 fn target(record: &Record) -> Option<&Name> {
     match &record.data {
         RData::SRV(srv) => Some(&srv.target),

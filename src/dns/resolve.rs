@@ -1,6 +1,7 @@
-//! One question in, one reply out: dispatch by zone and lookup (`spec/dns.md` 2-7, 12).
+//! Resolves a query by dispatching on its zone and lookup type (`spec/dns.md` 2-7, 12).
 //!
-//! Most questions are for the instances of a service. What only the others need is in boxes, so that these do not carry room for it.
+//! Most queries are service lookups. The futures for other lookups are boxed, to keep the common
+//! future small.
 
 use super::name::{self, Lookup, QueryName};
 use super::records::{self, Endpoint};
@@ -18,46 +19,46 @@ use std::time::Instant;
 use tribune_telemetry::metrics::Sample;
 use tribune_types::{CheckServiceNode, Error, ErrorKind, GoDuration, Node};
 
-/// A question, parsed from the packet.
+/// A parsed DNS query.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// Name as asked.
+    /// The query name.
     pub name: Name,
-    /// Its text, without final dot, letters as asked.
+    /// The query name as a string, in its original case and without the trailing dot.
     pub text: String,
     /// Record type.
     pub kind: RecordType,
-    /// The client sent EDNS.
+    /// Whether the client sent EDNS.
     pub edns: bool,
-    /// Address of the client: its subnet if it told one, else where the packet came from.
+    /// The EDNS Client Subnet address if present, otherwise the packet's source address.
     pub client: IpAddr,
 }
 
-/// What to do with a question.
+/// The result of resolving a query.
 #[derive(Debug)]
 pub enum Outcome {
     /// An authoritative answer.
     Answer(Reply),
-    /// Ask the recursors.
+    /// Forward the query to the recursors.
     Recurse {
-        /// The name exists, whatever they say: ours may be below it.
+        /// Whether to rewrite NXDOMAIN to NOERROR, because our names may exist below this one.
         exists: bool,
     },
-    /// Nobody here answers for that name.
+    /// The name is outside our domains and there are no recursors.
     Refused,
-    /// Zone transfers are not offered.
+    /// Zone transfers are not supported.
     NotImplemented,
 }
 
 static DOMAIN_QUERY: Sample = Sample::new("dns.domain_query");
 static PTR_QUERY: Sample = Sample::new("dns.ptr_query");
 
-/// Name servers in an answer.
+/// Maximum number of NS records in a response.
 const MAX_NAME_SERVERS: usize = 3;
 /// The service that all servers register.
 const SERVERS: &str = "consul";
 
-/// Answers a question.
+/// Resolves a query.
 pub async fn answer<S: Source>(source: &S, settings: &Arc<Settings>, query: &Query) -> Outcome {
     let lookups = Lookups { source, settings, query, depth: 0 };
     let domains = [settings.domain.as_str(), settings.alt_domain.as_str()];
@@ -75,17 +76,18 @@ pub async fn answer<S: Source>(source: &S, settings: &Arc<Settings>, query: &Que
     if settings.recursors.is_empty() { Outcome::Refused } else { Outcome::Recurse { exists: false } }
 }
 
-/// A question with all that is needed to answer it.
+/// A query and the context needed to resolve it.
 pub(super) struct Lookups<'a, S> {
     pub(super) source: &'a S,
     pub(super) settings: &'a Arc<Settings>,
     pub(super) query: &'a Query,
-    /// Aliases on the way to this name.
+    /// Number of CNAMEs followed to reach this name.
     pub(super) depth: u8,
 }
 
 impl<S: Source> Lookups<'_, S> {
-    /// The answer to a name below `domain`. One without records always has the SOA: by that resolvers know that it is final.
+    /// Resolves a name in `domain`. A negative response always includes the SOA, so that resolvers
+    /// treat it as final.
     pub(super) async fn in_domain(&self, left: &str, domain: &str) -> Outcome {
         let mut reply = match self.query.kind {
             RecordType::SOA if left.is_empty() => Box::pin(self.start_of_authority(domain)).await,
@@ -129,7 +131,7 @@ impl<S: Source> Lookups<'_, S> {
         }
     }
 
-    /// A name that has others below it, in every datacenter that exists.
+    /// Resolves an empty non-terminal, which exists if its datacenter does.
     async fn branch(&self, datacenter: &str) -> Reply {
         if datacenter.eq_ignore_ascii_case(&self.settings.datacenter) {
             return Reply::default();
@@ -191,8 +193,8 @@ impl<S: Source> Lookups<'_, S> {
         reply
     }
 
-    /// The virtual address of a service. Names without one exist all the same: it may get one at any time. Who may not see the
-    /// service sees none.
+    /// Resolves a service's virtual IP. A service without one gets NODATA instead of NXDOMAIN,
+    /// since it may be assigned one at any time. An ACL denial also yields NODATA.
     async fn virtual_address(&self, peer: &str, name: &str) -> Reply {
         let address = match self.source.virtual_address(peer, name).await {
             Ok(address) => address,
@@ -229,8 +231,9 @@ impl<S: Source> Lookups<'_, S> {
         self.instances(&rows, self.settings.dns.ttl_of(name), domain).await
     }
 
-    /// Whether names stand below one that is none of a service: `_web._tcp.service` below `_tcp.service`, and the tag `v1.2`
-    /// below `2.web.service`.
+    /// Returns whether a name without instances is an empty non-terminal. For example,
+    /// `_tcp.service` is the parent of `_web._tcp.service`, and `2.web.service` is the parent of
+    /// the tag lookup `v1.2.web.service`.
     async fn has_tags_below(&self, place: Place<'_>, name: &str, tag: Option<&str>) -> Result<bool, Error> {
         let Some(tag) = tag else { return Ok(name.starts_with('_')) };
         let rows = self.source.service(place, name, None, Endpoints::Plain).await?;
@@ -238,7 +241,7 @@ impl<S: Source> Lookups<'_, S> {
         Ok(healthy.any(|row| row.service.tags.iter().flatten().any(|own| is_below(own, tag))))
     }
 
-    /// The records of instances in their order; there is at least one.
+    /// Builds the records for a non-empty list of instances, preserving their order.
     async fn instances(&self, rows: &[&CheckServiceNode], ttl: u32, domain: &str) -> Reply {
         match self.query.kind {
             RecordType::SRV => self.srv(rows, ttl, domain).await,
@@ -246,7 +249,7 @@ impl<S: Source> Lookups<'_, S> {
         }
     }
 
-    /// What a prepared query finds, in its order (`spec/dns.md` 5).
+    /// Executes a prepared query and preserves the order of its results (`spec/dns.md` 5).
     async fn prepared_query(&self, datacenter: &str, name: &str, domain: &str) -> Reply {
         let found = match self.source.query(datacenter, name, self.query.client).await {
             Ok(Some(found)) if !found.nodes.is_empty() => found,
@@ -314,7 +317,7 @@ impl<S: Source> Lookups<'_, S> {
                 Endpoint::Host(host) => records::name(host),
             };
             let Some(target) = target else {
-                tracing::warn!(target: "agent.dns", node = %row.node.node, "no DNS name can be made for the instance");
+                tracing::warn!(target: "agent.dns", node = %row.node.node, "skipping instance without a valid DNS name");
                 continue;
             };
             match endpoint {
@@ -338,7 +341,7 @@ impl<S: Source> Lookups<'_, S> {
         reply
     }
 
-    // --- the zone itself ---------------------------------------------------------------------------------------
+    // --- zone apex ---------------------------------------------------------------------------------------------
 
     async fn name_servers(&self, domain: &str) -> Reply {
         let (answers, additionals) = self.servers(domain).await;
@@ -351,7 +354,7 @@ impl<S: Source> Lookups<'_, S> {
         Reply { answers, authorities, additionals, ..Reply::default() }
     }
 
-    /// NS records of up to three healthy servers, and their addresses.
+    /// Returns NS records for up to three healthy servers, and their glue records.
     async fn servers(&self, domain: &str) -> (Vec<Record>, Vec<Record>) {
         let (mut names, mut glue) = (Vec::new(), Vec::new());
         let rows = self.source.service((&*self.settings.datacenter).into(), SERVERS, None, Endpoints::Plain).await;
@@ -419,7 +422,7 @@ impl<S: Source> Lookups<'_, S> {
     }
 }
 
-/// A duration as a time to live.
+/// Converts a duration to a TTL in seconds.
 fn seconds(duration: GoDuration) -> u32 {
     u32::try_from(duration.0 / 1_000_000_000).unwrap_or(0)
 }
@@ -431,13 +434,13 @@ fn node_name(node: &Node, domain: &str) -> Option<Name> {
     }
 }
 
-/// NXDOMAIN.
+/// Returns an NXDOMAIN reply.
 fn absent() -> Reply {
     Reply::code(ResponseCode::NXDomain)
 }
 
-/// NXDOMAIN, unless others stand below the name: resolvers take it for all of these (RFC 8020), and some ask for one label
-/// after the other (RFC 9156).
+/// Returns NXDOMAIN unless the name has subdomains. Resolvers apply NXDOMAIN to the whole subtree
+/// (RFC 8020), and QNAME minimization makes them query each parent (RFC 9156).
 fn absent_unless(has_names_below: Result<bool, Error>) -> Reply {
     match has_names_below {
         Ok(true) => Reply::default(),
@@ -446,7 +449,7 @@ fn absent_unless(has_names_below: Result<bool, Error>) -> Reply {
     }
 }
 
-/// Unknown datacenters look like unknown names; everything else is our failure.
+/// Maps an error to a reply: NXDOMAIN for an unknown datacenter, otherwise SERVFAIL.
 fn failed(error: &Error) -> Reply {
     if error.is(ErrorKind::UnknownDatacenter) {
         return absent();
@@ -455,16 +458,16 @@ fn failed(error: &Error) -> Reply {
     Reply::code(ResponseCode::ServFail)
 }
 
-/// What a name below `arpa` stands for.
+/// A parsed reverse lookup name.
 #[derive(Debug, PartialEq, Eq)]
 enum Reverse {
-    /// An address.
+    /// A complete IP address.
     Address(IpAddr),
-    /// Part of one: whole addresses stand below the name.
+    /// An address prefix, which is an empty non-terminal.
     Network,
 }
 
-/// Reads a name of `in-addr.arpa` or `ip6.arpa`.
+/// Parses a name under `in-addr.arpa` or `ip6.arpa`.
 fn reverse_name(text: &str) -> Option<Reverse> {
     let lower = text.to_ascii_lowercase();
     let labels: Vec<&str> = lower.rsplit('.').skip(1).collect();

@@ -1,26 +1,26 @@
-//! The part of the configuration that DNS uses, prepared once per load or reload.
+//! DNS settings, derived from the agent's configuration on each load or reload.
 
 use tribune_config::{DnsConfig, RuntimeConfig};
 
-/// Settings in force.
+/// The active DNS settings.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// Primary domain, lower case, no final dot.
+    /// Primary domain, in lower case without a trailing dot.
     pub domain: String,
-    /// Second domain, lower case, no final dot; empty for none.
+    /// Alternate domain, in lower case without a trailing dot. Empty if unset.
     pub alt_domain: String,
-    /// Own datacenter.
+    /// The local datacenter.
     pub datacenter: String,
     /// `dns_config`.
     pub dns: DnsConfig,
-    /// `ip:port` of the recursors, or host names with a port.
+    /// Recursor addresses as `host:port`.
     pub recursors: Vec<String>,
     /// Use WAN addresses for instances of other datacenters.
     pub translate_wan_addrs: bool,
 }
 
 impl Settings {
-    /// From the validated configuration.
+    /// Derives the settings from a validated configuration.
     pub fn from_config(config: &RuntimeConfig) -> Settings {
         let plain = |domain: &str| domain.trim_matches('.').to_ascii_lowercase();
         Settings {
@@ -33,13 +33,13 @@ impl Settings {
         }
     }
 
-    /// TTL of node answers, seconds.
+    /// Returns the TTL for node lookups in seconds.
     pub fn node_ttl(&self) -> u32 {
         u32::try_from(self.dns.node_ttl.0 / 1_000_000_000).unwrap_or(0)
     }
 }
 
-/// A recursor with port 53 unless it names one.
+/// Adds the default port 53 to a recursor address that has none.
 fn with_port(recursor: &str) -> String {
     if recursor.parse::<std::net::SocketAddr>().is_ok() {
         return recursor.to_owned();

@@ -1,4 +1,4 @@
-//! Where the records come from: the catalog behind an agent, or a table in tests.
+//! The interface between the DNS server and the catalog.
 
 use super::settings::Settings;
 use std::future::Future;
@@ -8,7 +8,7 @@ use tribune_types::prepared_query::PreparedQueryExecuteResponse;
 use tribune_types::requests::IndexedCheckServiceNodes;
 use tribune_types::{Node, Result};
 
-/// Which endpoints of a service are wanted.
+/// Which endpoints of a service to return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Endpoints {
     /// The instances themselves.
@@ -19,12 +19,12 @@ pub enum Endpoints {
     Ingress,
 }
 
-/// Whose services and nodes are meant.
+/// The datacenter or cluster peer to look in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place<'a> {
-    /// The datacenter, unless there is a peer.
+    /// The datacenter. Ignored if `peer` is set.
     pub datacenter: &'a str,
-    /// Another cluster; empty for this one.
+    /// The cluster peer, or empty for the local cluster.
     pub peer: &'a str,
 }
 
@@ -34,12 +34,12 @@ impl<'a> From<&'a str> for Place<'a> {
     }
 }
 
-/// The lookups that DNS needs.
+/// The catalog lookups that the DNS server needs.
 pub trait Source: Clone + Send + Sync + 'static {
-    /// Settings in force.
+    /// Returns the active settings.
     fn settings(&self) -> Arc<Settings>;
 
-    /// All instances of a service with their checks, healthy or not.
+    /// Returns all instances of a service with their checks, regardless of health.
     fn service(
         &self,
         place: Place<'_>,
@@ -48,10 +48,10 @@ pub trait Source: Clone + Send + Sync + 'static {
         endpoints: Endpoints,
     ) -> impl Future<Output = Result<Arc<IndexedCheckServiceNodes>>> + Send;
 
-    /// The virtual address of a service of the mesh; the peer is empty for one of this cluster.
+    /// Returns a mesh service's virtual IP. `peer` is empty for a local service.
     fn virtual_address(&self, peer: &str, name: &str) -> impl Future<Output = Result<Option<IpAddr>>> + Send;
 
-    /// What a prepared query finds for a client with this address; none when there is no such query.
+    /// Executes a prepared query on behalf of `client`. Returns `None` if it does not exist.
     fn query(
         &self,
         datacenter: &str,
@@ -59,23 +59,23 @@ pub trait Source: Clone + Send + Sync + 'static {
         client: IpAddr,
     ) -> impl Future<Output = Result<Option<PreparedQueryExecuteResponse>>> + Send;
 
-    /// A node by name.
+    /// Looks up a node by name.
     fn node(&self, place: Place<'_>, name: &str) -> impl Future<Output = Result<Option<Arc<Node>>>> + Send;
 
-    /// Whether a node has a name that ends in a dot and this one.
+    /// Returns whether any node name ends in `.<name>`.
     fn has_nodes_below(&self, datacenter: &str, name: &str) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Whether a prepared query has a name that ends in a dot and this one.
+    /// Returns whether any prepared query name ends in `.<name>`.
     fn has_queries_below(&self, datacenter: &str, name: &str) -> impl Future<Output = Result<bool>> + Send;
 
-    /// The first node with this address.
+    /// Returns the first node with this address.
     fn node_by_address(&self, address: IpAddr) -> impl Future<Output = Result<Option<Arc<Node>>>> + Send;
 
-    /// Name and datacenter of the first service instance with this service address.
+    /// Returns the service name and datacenter of the first instance with this service address.
     fn service_by_address(&self, address: IpAddr) -> impl Future<Output = Result<Option<(String, String)>>> + Send;
 }
 
-/// Whether `name` stands below `above` as names do in DNS.
+/// Returns whether `name` is a proper subdomain of `parent`, ignoring case.
 pub fn is_below(name: &str, above: &str) -> bool {
     let cut = name.len().checked_sub(above.len() + 1);
     cut.and_then(|at| name.get(at..)?.strip_prefix('.')).is_some_and(|tail| tail.eq_ignore_ascii_case(above))

@@ -1,4 +1,4 @@
-//! Names and what they are answered, against a catalog in a table.
+//! Tests of name resolution against an in-memory catalog.
 
 use super::resolve::{Outcome, Query, answer};
 use super::source::is_below;
@@ -12,7 +12,7 @@ use tribune_types::prepared_query::{PreparedQueryExecuteResponse, QueryDns};
 use tribune_types::requests::IndexedCheckServiceNodes;
 use tribune_types::{CheckServiceNode, Error, HealthCheck, Node, NodeService, Result};
 
-/// A catalog in a table.
+/// An in-memory catalog.
 #[derive(Clone, Default)]
 struct Table {
     settings: Arc<Settings>,
@@ -135,7 +135,7 @@ fn table() -> Table {
     Table { settings: Arc::new(settings), rows: Arc::new(rows.collect()) }
 }
 
-/// Code, sorted answers, number of authority and additional records.
+/// Returns the response code, the sorted answers, and the authority and additional record counts.
 async fn ask(source: &Table, text: &str, kind: RecordType) -> (ResponseCode, Vec<String>, usize, usize) {
     let name = records::name(text).expect("a name");
     let client = IpAddr::from([10, 7, 7, 0]);
@@ -239,8 +239,8 @@ async fn services_of_a_peer_have_names_of_their_own() {
     }
 }
 
-/// Resolvers that show no more of a name than they must ask for each label in turn (RFC 9156), for several types, and take
-/// NXDOMAIN for everything below (RFC 8020).
+/// Resolvers that use QNAME minimization query each parent name with various types (RFC 9156), and
+/// apply NXDOMAIN to the whole subtree (RFC 8020).
 #[tokio::test]
 async fn no_name_above_another_is_said_not_to_exist() {
     use RecordType::{A, AAAA, DS, NS, SOA, TXT};

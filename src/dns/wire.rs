@@ -1,6 +1,7 @@
-//! Questions and records as the bytes of a message, with names that point to earlier ones (RFC 1035 4.1).
+//! DNS message encoder with name compression (RFC 1035, section 4.1.4).
 //!
-//! hickory's encoder keeps a copy of every ending of every name, which took a sixth of the time of an answer. It writes what has no names in it.
+//! hickory's encoder copies every suffix of every name, which took a sixth of the time per
+//! response. It is still used for the parts that need no compression.
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::Query;
@@ -8,42 +9,42 @@ use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, NameEncoding};
 use smallvec::SmallVec;
 
-/// The bits that make a pointer of an offset, and the last offset that leaves them free.
+/// The tag bits of a compression pointer, and the highest offset it can hold.
 const POINTER: u16 = 0xc000;
 const LAST_OFFSET: usize = 0x3fff;
 
-/// Labels that later names may point to: all of them are looked through for each label.
+/// Maximum number of labels tracked as compression targets. They are searched linearly.
 const KNOWN: usize = 128;
 
-/// In the place of an offset: the header is there, and no name.
+/// Sentinel offset for the root name. Offset 0 is the header, so no label can be there.
 const ROOT: u16 = 0;
 
 /// A label in the message.
 #[derive(Clone, Copy)]
 struct Label {
     offset: u16,
-    /// Where the rest of its name was first written.
+    /// Offset at which the rest of the name was first written.
     parent: u16,
 }
 
-/// A message that is being written.
+/// Incrementally encodes a DNS message.
 pub struct Writer {
-    /// What there is of it.
+    /// The bytes written so far.
     pub bytes: Vec<u8>,
     compressed: bool,
     known: SmallVec<[Label; 16]>,
 }
 
 impl Writer {
-    /// An empty one, which begins with a [`Writer::part`] that is its header.
+    /// Creates an empty writer. Write the header first, with [`Writer::part`].
     pub fn new(compressed: bool) -> Writer {
         Writer { bytes: Vec::with_capacity(512), compressed, known: SmallVec::new() }
     }
 
-    /// Adds something as hickory writes it.
+    /// Appends a value using hickory's encoder, without compression.
     ///
     /// # Errors
-    /// It is too long.
+    /// Returns an error if the value is too long.
     pub fn part(&mut self, part: &impl BinEncodable) -> Result<(), ProtoError> {
         let end = self.bytes.len() as u32;
         let mut encoder = BinEncoder::with_offset(&mut self.bytes, end);
@@ -60,7 +61,7 @@ impl Writer {
     /// Adds a record.
     ///
     /// # Errors
-    /// It is too long.
+    /// Returns an error if the record is too long.
     pub fn record(&mut self, record: &Record) -> Result<(), ProtoError> {
         self.name(&record.name, self.compressed);
         self.numbers([record.record_type().into(), record.dns_class.into()]);
@@ -75,7 +76,7 @@ impl Writer {
             RData::PTR(name) => self.name(name, self.compressed),
             RData::SRV(srv) => {
                 self.numbers([srv.priority, srv.weight, srv.port]);
-                // always in full (RFC 2782)
+                // SRV targets must not be compressed (RFC 2782).
                 self.name(&srv.target, false);
             }
             RData::SOA(soa) => {
@@ -116,7 +117,8 @@ impl Writer {
         if points { self.numbers([POINTER | ending]) } else { self.bytes.push(0) }
     }
 
-    /// Where a label stands in front of `parent`. Capitals count: a name reads as it was given.
+    /// Returns the offset of `label` followed by `parent`. The comparison is case-sensitive, to
+    /// preserve each name's case.
     fn find(&self, label: &[u8], parent: u16) -> Option<u16> {
         let text = |offset: usize| &self.bytes[offset + 1..][..usize::from(self.bytes[offset])];
         let found = self.known.iter().find(|known| known.parent == parent && text(known.offset.into()) == label);
@@ -167,9 +169,9 @@ mod tests {
             let mut writer = Writer::new(compressed);
             writer.part(&Header { metadata, counts }).expect("a header");
             writer.question(&question);
-            answers.iter().for_each(|record| writer.record(record).expect("room"));
+            answers.iter().for_each(|record| writer.record(record).expect("the record fits"));
             let read = Message::from_vec(&writer.bytes).expect("a message");
-            // as texts: records are equal whatever their capitals and times to live
+            // Compare debug output, because record equality ignores case and TTL.
             prop_assert_eq!(format!("{:?}", (read.queries, read.answers)), format!("{:?}", ([question], answers)));
         }
     }
