@@ -72,7 +72,7 @@ fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Soc
 /// Resolves `host:port` to socket addresses. A simulation accepts only IP addresses.
 ///
 /// # Errors
-/// The name is unknown or the port is missing.
+/// Returns an error if the name is unknown or the port is missing.
 pub async fn lookup_host(host: &str) -> io::Result<Vec<SocketAddr>> {
     if simulator().is_some() {
         return host.parse().map(|address| vec![address]).map_err(io::Error::other);
@@ -87,7 +87,7 @@ impl TcpListener {
     /// Listens on `address`; port 0 selects a free port.
     ///
     /// # Errors
-    /// The address is in use or does not belong to this host.
+    /// Returns an error if the address is in use or does not belong to this host.
     pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         if let Some(simulator) = simulator() {
             return Ok(TcpListener(Backend::Simulated(simulator.listen(address)?)));
@@ -103,7 +103,7 @@ impl TcpListener {
     /// Waits for a connection and returns it with the peer's address. Cancel safe.
     ///
     /// # Errors
-    /// Usually a lack of file descriptors; the listener remains usable.
+    /// Fails if, for example, file descriptors run out. The listener remains usable.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match &self.0 {
             Backend::Os(listener) => listener.accept().await.map(|(stream, from)| (stream.into(), from)),
@@ -116,7 +116,7 @@ impl TcpListener {
     /// Returns the bound address.
     ///
     /// # Errors
-    /// The operating system failed to report it.
+    /// Returns an error if the operating system cannot report the address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Backend::Os(listener) => listener.local_addr(),
@@ -138,7 +138,8 @@ impl TcpStream {
     /// Connects to `to`, from the address `source` if one is given.
     ///
     /// # Errors
-    /// The source address cannot be bound, or the peer is unreachable or rejects the connection.
+    /// Returns an error if the source address cannot be bound, or the peer is unreachable or
+    /// rejects the connection.
     pub async fn connect(to: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpStream> {
         let simulated = simulator().map(|simulator| simulator.connect(to));
         if let Some(connecting) = simulated {
@@ -154,7 +155,7 @@ impl TcpStream {
     /// Connects to the first address of `host:port` that accepts the connection.
     ///
     /// # Errors
-    /// The error of the lookup, or that of the last address.
+    /// Returns the lookup error, or the error of the last address tried.
     pub async fn connect_host(host: &str) -> io::Result<TcpStream> {
         let mut last = io::Error::new(ErrorKind::InvalidInput, "could not resolve to any address");
         for address in lookup_host(host).await? {
@@ -169,7 +170,7 @@ impl TcpStream {
     /// Sets `TCP_NODELAY`.
     ///
     /// # Errors
-    /// The connection is already closed.
+    /// Returns an error if the connection is already closed.
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         match &self.0 {
             Backend::Os(stream) => stream.set_nodelay(nodelay),
@@ -180,7 +181,7 @@ impl TcpStream {
     /// Sends a keepalive probe after each `interval` of silence.
     ///
     /// # Errors
-    /// The connection is already closed.
+    /// Returns an error if the connection is already closed.
     pub fn set_keepalive(&self, interval: Duration) -> io::Result<()> {
         match &self.0 {
             Backend::Os(stream) => SockRef::from(stream)
@@ -236,7 +237,7 @@ impl UdpSocket {
     /// Opens a socket on `address`, with a receive buffer of up to 2 MiB.
     ///
     /// # Errors
-    /// The address is in use or does not belong to this host.
+    /// Returns an error if the address is in use or does not belong to this host.
     pub fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
         if let Some(simulator) = simulator() {
             return Ok(UdpSocket(Backend::Simulated(simulator.bind(address)?)));
@@ -253,7 +254,7 @@ impl UdpSocket {
     /// Waits until [`UdpSocket::try_recv_from`] may succeed. Cancel safe.
     ///
     /// # Errors
-    /// The runtime is shutting down.
+    /// Returns an error if the runtime is shutting down.
     pub async fn readable(&self) -> io::Result<()> {
         match &self.0 {
             Backend::Os(socket) => socket.readable().await,
@@ -264,7 +265,7 @@ impl UdpSocket {
     /// Waits until [`UdpSocket::try_send_to`] may succeed. Cancel safe.
     ///
     /// # Errors
-    /// The runtime is shutting down.
+    /// Returns an error if the runtime is shutting down.
     pub async fn writable(&self) -> io::Result<()> {
         match &self.0 {
             Backend::Os(socket) => socket.writable().await,
@@ -275,7 +276,7 @@ impl UdpSocket {
     /// Receives one datagram into `buffer` and returns its length and sender.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if none is waiting.
+    /// Returns [`ErrorKind::WouldBlock`] if no datagram is waiting.
     pub fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         match &self.0 {
             Backend::Os(socket) => socket.try_recv_from(buffer),
@@ -286,7 +287,7 @@ impl UdpSocket {
     /// Sends one datagram and returns its length.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if the send buffer is full.
+    /// Returns [`ErrorKind::WouldBlock`] if the send buffer is full.
     pub fn try_send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
         match &self.0 {
             Backend::Os(socket) => socket.try_send_to(datagram, to),
