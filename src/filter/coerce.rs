@@ -1,6 +1,6 @@
-//! Literals to values, with the error texts of Go's `strconv`.
+//! Converts literals to typed values, with the error messages of Go's `strconv`.
 
-/// `strconv.ParseBool`.
+/// Parses a boolean like Go's `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
@@ -9,7 +9,8 @@ pub fn parse_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// `strconv.ParseInt(text, 0, 64)`: decimal, `0x`, `0o` or `0`, `0b`, with `_` between digits.
+/// Parses an integer like Go's `strconv.ParseInt(text, 0, 64)`. Accepts the prefixes `0x`, `0o`,
+/// `0` and `0b`, and `_` between digits.
 pub fn parse_int(text: &str) -> Result<i64, String> {
     let error = |reason| format!("strconv.ParseInt: parsing {text:?}: {reason}");
     let (negative, digits) = match text.as_bytes().first() {
@@ -22,7 +23,7 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
     i64::try_from(signed).map_err(|_| error(OUT_OF_RANGE))
 }
 
-/// `strconv.ParseUint(text, 0, bits)`.
+/// Parses an unsigned integer like Go's `strconv.ParseUint(text, 0, bits)`.
 pub fn parse_uint(text: &str, bits: u32) -> Result<u64, String> {
     let error = |reason| format!("strconv.ParseUint: parsing {text:?}: {reason}");
     let value = magnitude(text).map_err(error)?;
@@ -45,7 +46,7 @@ fn magnitude(text: &str) -> Result<u64, &'static str> {
     } else {
         (10, text)
     };
-    // An underscore stands between digits or after the base prefix.
+    // An underscore is allowed only between digits or after the base prefix.
     let lone = if radix == 10 { digits.starts_with('_') } else { digits.is_empty() };
     if lone || digits.is_empty() || digits.ends_with('_') || digits.contains("__") {
         return Err(INVALID);

@@ -1,4 +1,4 @@
-//! Syntax to a checked program, and its evaluation on borrowed values.
+//! Compiles a parsed expression into a type-checked program, and evaluates it on borrowed values.
 
 use super::coerce::{parse_bool, parse_int, parse_uint};
 use super::go_regex;
@@ -7,29 +7,29 @@ use super::value::{FieldKind, Table, Value};
 use regex::Regex;
 use std::net::IpAddr;
 
-/// A checked expression.
+/// A type-checked expression.
 pub struct Program {
     root: Node,
     size: Size,
 }
 
 enum Node {
-    /// True if one is.
+    /// Logical OR.
     Any(Vec<Node>),
-    /// True if all are.
+    /// Logical AND.
     All(Vec<Node>),
-    /// The opposite.
+    /// Logical NOT.
     Not(Box<Node>),
     /// One comparison.
     Match(Comparison),
 }
 
-/// A field and what is asked of it.
+/// A field path and the test to apply to it.
 struct Comparison {
     steps: Vec<Step>,
     test: Test,
     negated: bool,
-    /// Answer when a map on the way lacks the key.
+    /// The result when a map on the path lacks the key.
     missing: bool,
 }
 
@@ -119,12 +119,12 @@ fn resolve(path: &[String], table: &'static dyn Table) -> Result<(Vec<Step>, Fie
 }
 
 impl Program {
-    /// How much it asks for.
+    /// Returns the expression's complexity.
     pub fn size(&self) -> Size {
         self.size
     }
 
-    /// Evaluates with short circuit.
+    /// Evaluates the expression, with short-circuiting.
     pub fn run(&self, row: Value<'_>) -> bool {
         self.root.run(row, true)
     }

@@ -1,10 +1,11 @@
-//! Expressions over every row type, for `tribune_fuzzing`.
+//! Fuzz entry point for filter expressions on every row type, used by `tribune_fuzzing`.
 
 use super::{Filter, Filterable, check_syntax, go_regex};
 use tribune_types::requests::NodeInfo;
 use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService, ServiceNode};
 
-/// Parses an expression against a row type and evaluates it; `regexp` is for regular expressions alone.
+/// Parses an expression for the named row type and evaluates it. The row type `regexp` compiles
+/// only a regular expression.
 pub fn expression(row: &str, text: &[u8]) {
     let Ok(text) = std::str::from_utf8(text) else { return };
     let _ = check_syntax(text);

@@ -1,16 +1,18 @@
-//! Regular expressions as Go's RE2 reads them, run by the `regex` crate.
+//! Translates Go (RE2) regular expressions for the `regex` crate.
 //!
-//! Both speak nearly one language. Here is the difference: Go's classes `\d \w \s \b` are ASCII, it knows `\Q...\E`
-//! and octal escapes, it does not know set operations in classes nor the flag `x`, and its error texts are API.
+//! The two syntaxes are nearly identical. In Go, `\d \w \s \b` are ASCII-only, `\Q...\E` and octal
+//! escapes exist, and class set operations and the `x` flag do not. Go's error messages are part of
+//! the API.
 
 use regex::{Regex, RegexBuilder};
 use tribune_telemetry::limits;
 
-/// Largest repeat count.
+/// Maximum repeat count.
 const MAX_REPEAT: u32 = 1000;
-/// Longest pattern, bytes.
+/// Maximum pattern length in bytes.
 pub const MAX_BYTES: usize = 4 << 10;
-/// Most memory of a compiled pattern, and most of what it remembers while it runs, bytes. It bounds the time of both, too.
+/// Memory limit in bytes for a compiled pattern, and separately for its DFA cache. This also bounds
+/// compile and match time.
 pub const MAX_COMPILED: usize = 256 << 10;
 /// Maximum cost of the wide character classes in a pattern. The `regex` crate expands them before it applies its size limit. Each
 /// costs 1, or [`FOLDED_CLASS_COST`] if it is case-insensitive, because folding visits up to a million characters.
@@ -19,8 +21,8 @@ const FOLDED_CLASS_COST: usize = 16;
 /// A range of more characters than this is a wide class, like a Unicode property or a negated class inside brackets.
 const WIDE_RANGE: u32 = 4096;
 
-/// Compiles a Go pattern; the error is Go's text (`error parsing regexp: ...`). Everything that takes a pattern from others gets
-/// it from here, and so within bounds.
+/// Compiles a Go pattern within the size limits. Errors are Go's (`error parsing regexp: ...`). All
+/// untrusted patterns must go through this function.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > MAX_BYTES {
         limits::FILTER_PATTERNS.exceeded();
@@ -41,12 +43,12 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
     })
 }
 
-/// The same for texts that must match from their beginning to their end, in any letters if `ignore_case` says so.
+/// Compiles a Go pattern that must match the entire string, optionally ignoring case.
 ///
 /// # Errors
-/// As above.
+/// Returns an error if the pattern is invalid or too large.
 pub fn compile_whole(pattern: &str, ignore_case: bool) -> Result<Regex, String> {
-    // by itself first: between brackets `a)|(b` would be a pattern
+    // Validate the pattern alone first, because `a)|(b` would become valid once wrapped in a group.
     compile(pattern)?;
     compile(&format!("{}^(?:{pattern})$", if ignore_case { "(?i)" } else { "" }))
 }
@@ -63,7 +65,7 @@ pub fn compiled_size(pattern: &str) -> usize {
     [MAX_COMPILED / 64, MAX_COMPILED / 16, MAX_COMPILED / 4].into_iter().find(fits).unwrap_or(MAX_COMPILED)
 }
 
-/// The text is a class like `\pL`. Nothing is compiled to find out.
+/// Returns whether `text` is a valid Unicode class such as `\pL`, without compiling it.
 fn is_property(text: &str) -> bool {
     !matches!(RegexBuilder::new(text).size_limit(0).build(), Err(regex::Error::Syntax(_)))
 }
@@ -86,7 +88,7 @@ const BAD_PERL: &str = "invalid or unsupported Perl syntax";
 const BAD_NAME: &str = "invalid named capture";
 const BAD_COUNT: &str = "invalid repeat count";
 
-/// Go's Perl classes, inside brackets.
+/// Returns the bracket contents of a Perl class such as `\d`, and whether it is negated.
 fn perl_class(letter: char) -> Option<(&'static str, bool)> {
     match letter.to_ascii_lowercase() {
         'd' => Some("0-9"),
@@ -133,7 +135,8 @@ impl<'p> Translator<'p> {
 
     fn run(mut self) -> Step<'p, String> {
         let mut open = 0_usize;
-        // Where a repetition has nothing to repeat, and where the last one began.
+        // Whether a repetition here would lack an operand, and where the previous repetition
+        // started.
         let mut nothing_before = true;
         let mut last_repeat: Option<usize> = None;
         while let Some(c) = self.peek() {
@@ -189,7 +192,8 @@ impl<'p> Translator<'p> {
         }
     }
 
-    /// At a repetition operator: passes it and answers true. At a `{` that is only a brace: false.
+    /// Consumes a repetition operator and returns `Some(true)`. Returns `Some(false)` at a literal
+    /// `{`, and `None` otherwise.
     fn repetition(&mut self) -> Step<'p, Option<bool>> {
         match self.peek() {
             Some('*' | '+' | '?') => {
@@ -209,7 +213,8 @@ impl<'p> Translator<'p> {
         }
     }
 
-    /// Opens a group (true) or sets flags (false).
+    /// Translates the start of a group. Returns true if it opens a group, and false if it only sets
+    /// flags.
     fn group(&mut self) -> Step<'p, bool> {
         let rest = self.rest();
         if !rest.starts_with("(?") {
@@ -223,7 +228,7 @@ impl<'p> Translator<'p> {
             if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
                 return Err((BAD_NAME, &rest[..=end]));
             }
-            // Names are of no use here and Go lets them begin with digits.
+            // Drop the name: it is unused, and Go allows a leading digit.
             self.out.push('(');
             self.at += end + 1;
             return Ok(true);
@@ -248,7 +253,7 @@ impl<'p> Translator<'p> {
         Err(("missing argument to repetition operator", "?"))
     }
 
-    /// A bracket class, written out so that nothing in it is an operator.
+    /// Translates a bracket class, escaping every character so that none is read as a set operator.
     fn class(&mut self) -> Step<'p> {
         let whole = self.rest();
         let unclosed = ("missing closing ]", whole);
@@ -267,7 +272,7 @@ impl<'p> Translator<'p> {
                     return Ok(());
                 }
                 '-' if !first && !self.rest().starts_with("-]") => {
-                    // Go takes a dash only at the ends or in a range.
+                    // Go allows a dash only at either end or in a range.
                     let next = self.rest().chars().nth(1).map_or(0, char::len_utf8);
                     return Err((BAD_RANGE, &self.pattern[start..start + 1 + next]));
                 }
@@ -332,7 +337,7 @@ impl<'p> Translator<'p> {
         }
     }
 
-    /// An escape outside of classes.
+    /// Translates an escape outside a bracket class.
     fn escape(&mut self) -> Step<'p> {
         let Some(letter) = self.rest().chars().nth(1) else {
             return Err(("trailing backslash at end of expression", ""));
@@ -365,7 +370,7 @@ impl<'p> Translator<'p> {
         Ok(())
     }
 
-    /// `\pN`, `\p{Greek}`, `\p{^Greek}`.
+    /// Translates a Unicode class: `\pN`, `\p{Greek}` or `\p{^Greek}`.
     fn property(&mut self) -> Step<'p> {
         self.charge_wide_class()?;
         let rest = self.rest();
@@ -390,7 +395,7 @@ impl<'p> Translator<'p> {
         Ok(())
     }
 
-    /// An escape that stands for one character.
+    /// Parses a single-character escape and returns its code point.
     fn escaped_char(&mut self) -> Step<'p, u32> {
         let start = self.at;
         self.at += 1;
@@ -444,7 +449,7 @@ fn is_posix(name: &str) -> bool {
     NAMES.contains(&name.trim_start_matches("[:").trim_start_matches('^').trim_end_matches(":]"))
 }
 
-/// Reads `{n}`, `{n,}` or `{n,m}`; `None` when it is something else, and so a plain brace.
+/// Parses `{n}`, `{n,}` or `{n,m}`. Returns `None` if the brace is a literal.
 fn repeat_bounds(text: &str) -> Option<(u32, Option<u32>, usize)> {
     let end = text.find('}')?;
     let number = |digits: &str| {

@@ -1,7 +1,8 @@
-//! The `?filter=` expression language (`spec/http-api.md` 1.15): parse once, evaluate on typed rows.
+//! The go-bexpr expression language of `?filter=` (`spec/http-api.md` 1.15).
 //!
-//! A type takes part by a small table of its selectable fields ([`Filterable`], `tables.rs`). Parsing resolves every
-//! selector against that table, so that evaluation follows indexes and borrows field values: it allocates nothing.
+//! A [`Filter`] is parsed once and evaluated on typed rows. A row type implements [`Filterable`]
+//! with a table of its selectable [`Field`]s. Parsing resolves every selector against that table,
+//! so evaluation only follows indexes and borrows values, and never allocates.
 
 mod coerce;
 mod evaluate;
@@ -26,18 +27,19 @@ use std::time::{Duration, Instant};
 use tribune_telemetry::limits;
 use tribune_types::Error;
 
-/// Words in front of every error.
+/// Prefix of every parse error.
 const ERROR_PREFIX: &str = "Failed to create boolean expression evaluator: ";
 
-/// Longest expression, bytes.
+/// Maximum expression length in bytes.
 const MAX_BYTES: usize = 64 << 10;
-/// Most comparisons of an expression.
+/// Maximum number of comparisons in an expression.
 const MAX_COMPARISONS: usize = 1024;
-/// Most comparisons of an expression that have a pattern; the patterns together are no longer than the longest one may be.
+/// Maximum number of regular expressions in an expression. Their total length is limited to that of
+/// a single pattern.
 const MAX_PATTERNS: usize = 32;
-/// Longest time that going through rows may take.
+/// Time limit for filtering a set of rows.
 const MAX_TIME: Duration = Duration::from_secs(5);
-/// Rows between two looks at the clock, while there are no patterns.
+/// Number of rows between deadline checks, for expressions without regular expressions.
 const LOOK_AT_CLOCK: usize = 64;
 
 /// A parsed expression over rows of type `T`.
@@ -48,10 +50,12 @@ pub struct Filter<T> {
 }
 
 impl<T: Filterable> Filter<T> {
-    /// Parses an expression and checks its selectors and operators against `T`. The empty text accepts every row. The last ones
-    /// with patterns are remembered. See [`is_costly`].
+    /// Parses an expression and checks its selectors and operators against `T`. An empty expression
+    /// accepts every row. Recent expressions with regular expressions are cached. See also
+    /// [`is_costly`].
     ///
-    /// Errors carry the reference's words, prefix included (`spec/http-api.md` 1.15), and answer with 500.
+    /// Errors have status 500 and match Consul's messages, including the prefix (`spec/http-api.md`
+    /// 1.15).
     pub fn parse(text: &str) -> Result<Filter<T>, Error> {
         let known = recent::get(type_name::<T>(), text);
         let program = match known {
@@ -61,7 +65,7 @@ impl<T: Filterable> Filter<T> {
         Ok(Filter { program, row: PhantomData })
     }
 
-    /// True when the expression accepts every row (it was empty).
+    /// Returns whether the expression is empty and so accepts every row.
     pub fn is_empty(&self) -> bool {
         self.program.is_none()
     }
@@ -77,10 +81,10 @@ impl<T: Filterable> Filter<T> {
         self.program.as_ref().is_none_or(|program| program.run_strict(Value::Object(row)))
     }
 
-    /// Keeps the rows that match.
+    /// Retains only the rows that match.
     ///
     /// # Errors
-    /// It takes too long.
+    /// Returns an error if evaluation exceeds the time limit.
     pub fn keep<R: Borrow<T>>(&self, rows: &mut Vec<R>) -> Result<(), Error> {
         self.keep_within(MAX_TIME, rows)
     }
@@ -103,7 +107,8 @@ impl<T: Filterable> Filter<T> {
     }
 }
 
-/// Checks the grammar alone, for places where selectors are only looked at when there are rows (`/v1/agent/checks`).
+/// Checks only the syntax, for endpoints that validate selectors only when there are rows
+/// (`/v1/agent/checks`).
 pub fn check_syntax(text: &str) -> Result<(), Error> {
     syntax(text).map(|_| ())
 }
@@ -113,7 +118,8 @@ pub fn pattern_count(text: &str) -> usize {
     syntax(text).ok().flatten().map_or(0, |syntax| syntax.size().patterns)
 }
 
-/// Compiling or evaluating an expression may take so long that others should not have to wait for it.
+/// Returns whether compiling or evaluating the expression could take long enough to stall other
+/// requests.
 pub fn is_costly(text: &str) -> bool {
     const LONG: usize = 1 << 10;
     text.len() > LONG || text.contains("matches")
@@ -123,7 +129,7 @@ fn failed(reason: String) -> Error {
     Error::with_status(500, format!("{ERROR_PREFIX}{reason}"))
 }
 
-/// The expression, if it is within all bounds but those of its patterns.
+/// Parses an expression and enforces all limits except the compiled size of its patterns.
 fn syntax(text: &str) -> Result<Option<parse::Syntax>, Error> {
     if text.is_empty() {
         return Ok(None);

@@ -1,45 +1,45 @@
-//! Text to syntax tree: the grammar of `spec/http-api.md` 1.15 as a backtracking parser.
+//! Backtracking (PEG) parser for the filter grammar in `spec/http-api.md` 1.15.
 //!
-//! The error texts name everything that could have stood at the farthest position reached, so each attempt to match a
-//! terminal is recorded, in the order and with the look-aheads of the grammar. Work is linear: the result of the one
-//! rule that would be parsed again and again (`or`, inside parentheses) is remembered per position. Only parentheses
-//! recurse, and their nesting is bounded.
+//! Consul's error messages list every terminal expected at the farthest position reached, so each
+//! match attempt is recorded, following the grammar's order and lookaheads. Parsing takes linear
+//! time because `or`, the only rule that would be reparsed (inside parentheses), is memoized by
+//! position. Only parentheses recurse, and their depth is limited.
 
 use std::collections::BTreeSet;
 use std::collections::HashMap;
 
-/// Deepest nesting of parentheses that is parsed.
+/// Maximum nesting depth of parentheses.
 const MAX_DEPTH: usize = 100;
 
 /// A field path, one part per `.name` or `["name"]`.
 pub type Path = Vec<String>;
 
-/// An expression whose selectors have not been looked at.
+/// A parsed expression whose selectors are not yet resolved.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Syntax {
-    /// True if one is; at least two.
+    /// Logical OR of two or more terms.
     Any(Vec<Syntax>),
-    /// True if all are; at least two.
+    /// Logical AND of two or more terms.
     All(Vec<Syntax>),
-    /// The opposite.
+    /// Logical NOT.
     Not(Box<Syntax>),
-    /// Field, operator, and the literal of operators that take one.
+    /// A comparison: the selector, the operator and its literal, if any.
     Match(Path, Op, String),
 }
 
-/// How much an expression asks for.
+/// The complexity of an expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Comparisons.
+    /// Number of comparisons.
     pub comparisons: usize,
-    /// Comparisons with a pattern.
+    /// Number of regular expressions.
     pub patterns: usize,
-    /// Bytes of all patterns.
+    /// Total length of the regular expressions in bytes.
     pub pattern_bytes: usize,
 }
 
 impl Syntax {
-    /// How much it asks for.
+    /// Returns the expression's complexity.
     pub fn size(&self) -> Size {
         match self {
             Syntax::Any(terms) | Syntax::All(terms) => {
@@ -58,7 +58,7 @@ impl Syntax {
     }
 }
 
-/// An operator on a field; `contains` is `In` with its sides exchanged.
+/// A comparison operator. `contains` is `In` with its operands swapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
     /// `==`
@@ -80,7 +80,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// The name in error texts.
+    /// Returns the name used in error messages.
     pub const fn name(self) -> &'static str {
         match self {
             Op::Equal => "Equal",
@@ -111,7 +111,7 @@ const WITHOUT_VALUE: [(&[&str], Op); 2] = [(&["is", "empty"], Op::IsEmpty), (&["
 /// Operators between a value and a selector.
 const BEFORE_SELECTOR: [(&[&str], Op); 2] = [(&["in"], Op::In), (&["not", "in"], Op::NotIn)];
 
-/// Parses an expression; the error is the text behind the caller's prefix.
+/// Parses an expression. The caller adds the prefix to an error.
 pub fn parse(text: &str) -> Result<Syntax, String> {
     let mut parser = Parser {
         text,
@@ -135,14 +135,14 @@ struct Parser<'t> {
     /// Byte offset of the next character.
     at: usize,
     depth: usize,
-    /// Inside a negative look-ahead, where what matches is what was not wanted.
+    /// Whether the parser is inside a negative lookahead, where a match is a failure.
     inverted: bool,
     farthest: usize,
-    /// What was wanted at the farthest offset.
+    /// The terminals expected at the farthest offset.
     expected: BTreeSet<String>,
-    /// Errors that rules report themselves.
+    /// Errors reported explicitly by rules.
     errors: Vec<String>,
-    /// Results of `or` by offset: the expression and where it ends.
+    /// Memoized results of `or` by start offset: the expression and its end offset.
     known: HashMap<usize, Option<(Syntax, usize)>>,
 }
 
@@ -199,7 +199,7 @@ impl Parser<'_> {
         if terms.len() == 1 { terms.pop() } else { Some(join(terms)) }
     }
 
-    /// not := "not" ws not | paren. `not` may also begin a selector, hence the way back.
+    /// not := "not" ws not | paren. Backtracks, because `not` can also start a selector.
     fn not(&mut self) -> Option<Syntax> {
         let mut starts = vec![self.at];
         while self.literal("not") && self.space() {
@@ -278,7 +278,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Words with white space around them; symbols do without it.
+    /// Matches an operator. Keywords require surrounding whitespace and symbols do not.
     fn operator(&mut self, words: &[&str], space_after: bool) -> bool {
         let symbol = !words[0].starts_with(|c: char| c.is_ascii_alphabetic());
         self.attempt(|p| {
@@ -400,9 +400,9 @@ impl Parser<'_> {
         None
     }
 
-    // Terminals. Each records its failure at the position where it was wanted.
+    // Terminals. Each records a failed match at the current position.
 
-    /// White space, at least one.
+    /// Matches one or more whitespace characters.
     fn space(&mut self) -> bool {
         let is_space = |c| matches!(c, ' ' | '\t' | '\r' | '\n');
         let found = self.class("[ \\t\\r\\n]", is_space);
@@ -434,7 +434,7 @@ impl Parser<'_> {
         self.lacks(|p| p.any().then_some(()))
     }
 
-    /// Negative look-ahead: true when `rule` does not match here; never moves.
+    /// Negative lookahead: returns true if `rule` does not match here. Consumes no input.
     fn lacks<T>(&mut self, rule: impl FnOnce(&mut Self) -> Option<T>) -> bool {
         let start = self.at;
         self.inverted = !self.inverted;
@@ -444,7 +444,7 @@ impl Parser<'_> {
         !found
     }
 
-    /// Runs a sequence and goes back if it fails.
+    /// Runs a rule and backtracks if it fails.
     fn attempt<T>(&mut self, rule: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         let start = self.at;
         let result = rule(self);
@@ -473,7 +473,8 @@ impl Parser<'_> {
         }
     }
 
-    /// `line:column (byte offset)`. A line feed already counts to the line that it begins, as column 0.
+    /// Formats `line:column (byte offset)`. A newline counts as column 0 of the line that it
+    /// starts.
     fn position(&self, at: usize) -> String {
         let (mut line, mut column) = (1, 0);
         let current = self.text[at..].chars().next();
@@ -502,7 +503,8 @@ impl Parser<'_> {
     }
 }
 
-/// Content of a string literal: raw ones drop carriage returns, quoted ones know Go's escapes and must fit one line.
+/// Decodes a string literal. Raw strings drop carriage returns. Quoted strings use Go's escapes and
+/// cannot span lines.
 fn unquote(content: &str, raw: bool) -> Option<String> {
     if raw {
         return Some(content.replace('\r', ""));
@@ -523,7 +525,7 @@ fn push(bytes: &mut Vec<u8>, c: char) {
     bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
-/// Reads what follows a backslash; `\x` and octal escapes stand for single bytes.
+/// Decodes the escape after a backslash. `\x` and octal escapes produce single bytes.
 fn unescape(chars: &mut std::str::Chars<'_>, bytes: &mut Vec<u8>) -> Option<()> {
     let first = chars.next()?;
     let mut code = |digits: usize, radix: u32, start: u32| {

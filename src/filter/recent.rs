@@ -1,51 +1,53 @@
-//! The last expressions with patterns: compiling those costs more than going through some rows with them.
+//! LRU cache of compiled filters that contain regular expressions, which cost more to compile than
+//! to evaluate on a few rows.
 
 use super::evaluate::Program;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Expressions that are remembered.
+/// Maximum number of cached filters.
 const MOST: usize = 32;
-/// Longest expression that is remembered, bytes.
+/// Maximum length of a cached expression.
 const LONGEST: usize = 1 << 10;
-/// Most patterns of an expression that is remembered: a bound on memory, together with that of a pattern.
+/// Maximum number of patterns in a cached filter. With the per-pattern size limit, this bounds
+/// memory use.
 const MOST_PATTERNS: usize = 4;
 
 struct Known {
-    /// Name of the type of its rows.
+    /// Name of the row type.
     rows: &'static str,
     text: Box<str>,
     program: Arc<Program>,
 }
 
-/// The one used last stands at the end.
+/// Ordered from least to most recently used.
 static KNOWN: Mutex<VecDeque<Known>> = Mutex::new(VecDeque::new());
 
 fn known() -> MutexGuard<'static, VecDeque<Known>> {
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The program of an expression over such rows.
+/// Returns the cached program for an expression and row type.
 pub fn get(rows: &'static str, text: &str) -> Option<Arc<Program>> {
     if text.is_empty() || text.len() > LONGEST {
         return None;
     }
-    let mut known = known();
-    let at = known.iter().rposition(|known| *known.text == *text && known.rows == rows)?;
-    let found = known.remove(at)?;
+    let mut entries = known();
+    let at = entries.iter().rposition(|entry| *entry.text == *text && entry.rows == rows)?;
+    let found = entries.remove(at)?;
     let program = Arc::clone(&found.program);
-    known.push_back(found);
+    entries.push_back(found);
     Some(program)
 }
 
-/// Remembers a program that was worth its compiling.
+/// Caches a program if it has patterns and is within the limits, evicting the oldest entry if full.
 pub fn put(rows: &'static str, text: &str, program: &Arc<Program>) {
     if text.len() > LONGEST || !(1..=MOST_PATTERNS).contains(&program.size().patterns) {
         return;
     }
-    let mut known = known();
-    if known.len() >= MOST {
-        known.pop_front();
+    let mut entries = known();
+    if entries.len() >= MOST {
+        entries.pop_front();
     }
-    known.push_back(Known { rows, text: text.into(), program: Arc::clone(program) });
+    entries.push_back(Known { rows, text: text.into(), program: Arc::clone(program) });
 }

@@ -1,4 +1,4 @@
-//! The selectable fields of each row type, as `spec/http-api.md` 1.15 lists them.
+//! The selectable fields of each row type, as listed in `spec/http-api.md` 1.15.
 
 use super::value::{Field, FieldKind, Filterable, Table, TableOf, Typed, Value};
 use serde_json::Value as Json;
@@ -9,7 +9,8 @@ use tribune_types::service::{
 };
 use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService, ServiceAddress, ServiceNode, Weights};
 
-/// Writes the field table of a type: `"Selector" => path.to.field`, and after `;` fields that are made otherwise.
+/// Implements `Filterable` from `"Selector" => path.to.field` entries. Hand-written fields follow a
+/// `;`.
 macro_rules! filterable {
     ($($type:ty { $($name:literal => $first:ident $(. $rest:ident)*),* $(,)? $(; $($extra:expr),*)? })*) => {$(
         impl $crate::Filterable for $type {
@@ -177,7 +178,7 @@ filterable! {
     }
 }
 
-/// Weights of an instance that never got any.
+/// The weights of an instance that has none set.
 const NO_WEIGHTS: Weights = Weights { passing: 0, warning: 0 };
 
 impl Typed for Option<Weights> {
@@ -187,7 +188,8 @@ impl Typed for Option<Weights> {
     }
 }
 
-/// Fields of objects that are kept as JSON. Which of them a selector may name depends on where the object stands.
+/// The fields of all objects stored as raw JSON. [`JsonFieldSubset`] restricts them for each kind
+/// of object.
 impl Filterable for Json {
     const FIELDS: &'static [Field<Self>] = &[
         json_bool("Enabled", |json| is_true(json, "Enabled")),
@@ -219,7 +221,7 @@ fn text<'a>(json: &'a Json, key: &str) -> Value<'a> {
     Value::Str(json.get(key).and_then(Json::as_str).unwrap_or_default())
 }
 
-/// The part of the JSON fields that one kind of object has.
+/// The subset of the JSON fields that one kind of object has.
 struct Only(&'static [&'static str]);
 
 impl Table for Only {
@@ -239,7 +241,7 @@ impl Typed for Option<Box<Json>> {
     }
 }
 
-/// A field that the reference compiles in everywhere but that is never set in this edition.
+/// Returns a field that Consul accepts in selectors but sets only in the Enterprise edition.
 const fn always_empty<T>(name: &'static str) -> Field<T> {
     Field { name, kind: FieldKind::Str, get: |_| Value::Str("") }
 }

@@ -1,5 +1,5 @@
-//! Expressions with what the reference answers, over one node with one service and two checks, and a law: the compiled
-//! program agrees with a plain evaluation of the row's JSON.
+//! Table tests with Consul's results for one node with one service and two checks, and a property
+//! test that compares compiled programs with a naive evaluation of the row's JSON.
 
 use super::*;
 use proptest::prelude::*;
@@ -529,8 +529,8 @@ fn long_chains_do_not_recurse() {
 #[test]
 fn what_an_expression_may_ask_for_is_bounded() {
     let refusal = |text: &str| {
-        let error = Filter::<Node>::parse(text).map(|_| ()).expect_err("refused").text;
-        error.strip_prefix(ERROR_PREFIX).expect("the usual words").to_owned()
+        let error = Filter::<Node>::parse(text).map(|_| ()).expect_err("an error").text;
+        error.strip_prefix(ERROR_PREFIX).expect("the standard prefix").to_owned()
     };
     let matching = |pattern: &str, times: usize| vec![format!("Node matches `{pattern}`"); times].join(" or ");
     assert_eq!(refusal(&" ".repeat(MAX_BYTES + 1)), "the expression has 65537 bytes, at most 65536 are allowed");
@@ -548,7 +548,7 @@ fn what_an_expression_may_ask_for_is_bounded() {
     for _ in 0..2 {
         assert!(Filter::<Node>::parse(&matching(ordinary, 32)).expect("32 of them").matches(&node()));
         assert!(Filter::<Node>::parse(&matching(ordinary, 1)).expect("one").matches(&node()));
-        assert!(Filter::<HealthCheck>::parse(&matching(ordinary, 1)).is_ok(), "rows of another type are others");
+        assert!(Filter::<HealthCheck>::parse(&matching(ordinary, 1)).is_ok(), "the cache is keyed by row type");
     }
 }
 
@@ -580,7 +580,7 @@ fn json_kept_objects_show_only_their_own_fields() {
     }
 }
 
-/// An expression that is printed, parsed and evaluated on one side, and evaluated as it stands on the other.
+/// A generated expression, which can be printed for the parser or evaluated directly.
 #[derive(Clone, Debug)]
 enum Law {
     Or(Box<Law>, Box<Law>),
@@ -590,7 +590,7 @@ enum Law {
 }
 
 impl Law {
-    /// Text with parentheses only where a looser operator stands under a tighter one.
+    /// Prints the expression with only the parentheses that precedence requires.
     fn print(&self, tightness: u8) -> String {
         let (own, text) = match self {
             Law::Or(a, b) => (0, format!("{} or {}", a.print(1), b.print(0))),
@@ -603,7 +603,7 @@ impl Law {
         if own < tightness { format!("({text})") } else { text }
     }
 
-    /// The slow way: over the JSON of the row.
+    /// Evaluates the expression naively on the row's JSON.
     fn holds(&self, row: &serde_json::Value) -> bool {
         match self {
             Law::Or(a, b) => a.holds(row) | b.holds(row),

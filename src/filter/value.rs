@@ -1,4 +1,4 @@
-//! What a row shows to an expression: field tables, field kinds, and borrowed field values.
+//! The interface between rows and expressions: field tables, field types and borrowed values.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -8,7 +8,7 @@ use tribune_types::rare::{Absent, Rare};
 
 /// A type whose rows can be filtered.
 pub trait Filterable: Sized + Send + Sync + 'static {
-    /// The selectable fields; their order has no meaning.
+    /// The selectable fields, in any order.
     const FIELDS: &'static [Field<Self>];
 }
 
@@ -16,93 +16,93 @@ pub trait Filterable: Sized + Send + Sync + 'static {
 pub struct Field<T> {
     /// Name in selectors, as in the JSON of the row.
     pub name: &'static str,
-    /// What operators it takes and where a selector may go on.
+    /// The field's type, which determines the valid operators and nested selectors.
     pub kind: FieldKind,
     /// Borrows the value.
     pub get: fn(&T) -> Value<'_>,
 }
 
-/// Kind of a field.
+/// The type of a field.
 #[derive(Clone, Copy)]
 pub enum FieldKind {
-    /// Text.
+    /// A string.
     Str,
-    /// Truth value.
+    /// A boolean.
     Bool,
-    /// Signed number.
+    /// A signed integer.
     Int,
-    /// Unsigned number of this many bits.
+    /// An unsigned integer of the given bit width.
     Uint(u32),
-    /// List of texts.
+    /// A list of strings.
     Strs,
     /// List of bytes.
     Bytes,
-    /// Map from text to values of one kind.
+    /// A map from strings to values of one type.
     Map(&'static FieldKind),
-    /// Fields of another type.
+    /// A nested object.
     Object(&'static dyn Table),
-    /// List of rows of another type.
+    /// A list of nested objects.
     Objects(&'static dyn Table),
 }
 
 /// A borrowed field value.
 #[derive(Clone, Copy)]
 pub enum Value<'a> {
-    /// Text.
+    /// A string.
     Str(&'a str),
-    /// Truth value.
+    /// A boolean.
     Bool(bool),
-    /// Signed number.
+    /// A signed integer.
     Int(i64),
-    /// Unsigned number.
+    /// An unsigned integer.
     Uint(u64),
-    /// List of texts.
+    /// A list of strings.
     Strs(&'a [String]),
     /// List of bytes.
     Bytes(&'a [u8]),
-    /// An IP address as the list of its bytes; `None` is an empty list.
+    /// An IP address, treated as a list of its bytes. `None` is an empty list.
     Ip(Option<IpAddr>),
-    /// Map; `None` is an absent one and works as empty.
+    /// A map. `None` behaves like an empty one.
     Map(Option<&'a dyn Mapping>),
-    /// Object.
+    /// A nested object.
     Object(&'a dyn Record),
     /// List of objects.
     Objects(&'a dyn Sequence),
 }
 
-/// Field names of a type, without the type.
+/// A type-erased table of fields.
 pub trait Table: Send + Sync {
-    /// Index and kind of a field.
+    /// Returns the index and type of the named field.
     fn find(&self, name: &str) -> Option<(usize, FieldKind)>;
 }
 
-/// A row without its type.
+/// A type-erased row.
 pub trait Record {
-    /// Value of the field with this index in its table.
+    /// Returns the value of the field at `index` in the row's table.
     fn field(&self, index: usize) -> Value<'_>;
 }
 
-/// A list of rows without their type.
+/// A type-erased list of rows.
 pub trait Sequence {
-    /// Number of rows.
+    /// Returns the number of rows.
     fn len(&self) -> usize;
-    /// True without rows.
+    /// Returns whether there are no rows.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// One of them.
+    /// Returns the row at `index`.
     fn item(&self, index: usize) -> &dyn Record;
 }
 
-/// A map without its type.
+/// A type-erased map.
 pub trait Mapping {
-    /// Number of pairs.
+    /// Returns the number of entries.
     fn len(&self) -> usize;
-    /// True without pairs.
+    /// Returns whether there are no entries.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// Value of a key.
+    /// Returns the value for `key`.
     fn get(&self, key: &str) -> Option<Value<'_>>;
 }
 
@@ -110,7 +110,7 @@ pub trait Mapping {
 pub struct TableOf<T>(PhantomData<fn(&T)>);
 
 impl<T> TableOf<T> {
-    /// The table.
+    /// The field table of `T`.
     pub const TABLE: TableOf<T> = TableOf(PhantomData);
 }
 
@@ -126,15 +126,15 @@ impl<T: Filterable> Record for T {
     }
 }
 
-/// A field type: its kind and how to borrow its value.
+/// A Rust type that can be used as a field.
 pub trait Typed {
-    /// Kind of all values of this type.
+    /// The corresponding field type.
     const KIND: FieldKind;
-    /// The value.
+    /// Borrows the value.
     fn value(&self) -> Value<'_>;
 }
 
-/// Kind of what an accessor returns; keeps tables free of types.
+/// Infers the field type from an accessor, so that tables need not spell out types.
 pub const fn kind_of<T, V: Typed + ?Sized>(_: fn(&T) -> &V) -> FieldKind {
     V::KIND
 }
