@@ -1,4 +1,5 @@
-//! The corpus of the fuzz targets, replayed: what was recorded, what was written by hand, and whatever once went wrong.
+//! Replays the fuzz corpus (recorded inputs, handwritten seeds and past findings) as regression
+//! tests.
 
 use super::{DECODERS, Decoder, decode, seeds};
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ fn folder(parts: &[&str]) -> PathBuf {
     parts.iter().fold(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz"), |path, part| path.join(part))
 }
 
-/// Names in a folder, in order.
+/// Returns the sorted file names in a directory.
 fn names(path: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     entries.map(|entry| entry.expect("an entry").file_name().into_string().expect("a plain name")).collect()
@@ -24,7 +25,7 @@ fn corpus(decoder: &Decoder) -> Vec<Vec<u8>> {
 fn every_decoder_has_a_target_and_a_corpus() {
     let expected: BTreeSet<String> = DECODERS.iter().map(|decoder| decoder.name.to_owned()).collect();
     let manifest = fs::read_to_string(folder(&["Cargo.toml"])).expect("fuzz/Cargo.toml");
-    // `any` feeds whichever decoder the environment names
+    // `any` runs the decoder selected by an environment variable.
     let targets: BTreeSet<String> = expected.iter().cloned().chain(["any".to_owned()]).collect();
     let binaries: BTreeSet<String> = manifest
         .lines()
@@ -32,7 +33,7 @@ fn every_decoder_has_a_target_and_a_corpus() {
         .map(str::to_owned)
         .collect();
     assert_eq!(binaries, targets, "the binaries of fuzz/Cargo.toml");
-    assert_eq!(names(&folder(&["corpus"])), expected, "the folders of fuzz/corpus");
+    assert_eq!(names(&folder(&["corpus"])), expected, "the directories in fuzz/corpus");
     let files: BTreeSet<String> = targets.iter().map(|name| format!("{name}.rs")).collect();
     assert_eq!(names(&folder(&["fuzz_targets"])), files);
     for name in &expected {
@@ -45,7 +46,7 @@ fn every_decoder_has_a_target_and_a_corpus() {
     }
 }
 
-/// Numbers that look random and are always the same.
+/// A deterministic pseudorandom number generator (LCG).
 struct Numbers(u64);
 
 impl Numbers {
@@ -71,7 +72,7 @@ fn every_input_of_the_corpus_is_taken_whole_cut_and_damaged() {
     }
 }
 
-/// One change such as a fuzzer makes.
+/// Applies one random mutation to `input`.
 fn mutate(input: &mut Vec<u8>, other: &[u8], numbers: &mut Numbers) {
     let at = numbers.below(input.len());
     let odd = [0, 1, 0x7f, 0x80, 0xc1, 0xdb, 0xdf, 0xff, b'"', b'{', b'[', b'\n'];
@@ -91,10 +92,11 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], numbers: &mut Numbers) {
     }
 }
 
-/// A fuzzer without guidance, for machines that have no nightly toolchain. It runs every decoder, or
-/// `FUZZ_DECODER`, for `FUZZ_SECONDS`; inputs that bring a panic are kept in `fuzz/artifacts/NAME/`.
+/// A mutation fuzzer without coverage guidance, for machines without a nightly toolchain. Runs
+/// every decoder (or only `FUZZ_DECODER`) for `FUZZ_SECONDS`. Inputs that cause a panic are saved
+/// in `fuzz/artifacts/NAME/`.
 #[test]
-#[ignore = "runs for as long as one likes"]
+#[ignore = "long-running; see FUZZ_SECONDS"]
 fn mutated_inputs_are_taken_for_a_while() {
     let seconds = std::env::var("FUZZ_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
     let only = std::env::var("FUZZ_DECODER").unwrap_or_default();
@@ -102,7 +104,7 @@ fn mutated_inputs_are_taken_for_a_while() {
     for decoder in DECODERS.iter().filter(|decoder| only.is_empty() || decoder.name == only) {
         let inputs = corpus(decoder);
         let artifacts = folder(&["artifacts", decoder.name]);
-        fs::create_dir_all(&artifacts).expect("a folder");
+        fs::create_dir_all(&artifacts).expect("a directory");
         let (start, mut count) = (std::time::Instant::now(), 0_u64);
         while start.elapsed().as_secs() < seconds {
             let mut input = inputs[numbers.below(inputs.len())].clone();
@@ -120,14 +122,14 @@ fn mutated_inputs_are_taken_for_a_while() {
     assert_eq!(found.collect::<Vec<_>>(), Vec::<PathBuf>::new(), "panics");
 }
 
-/// Writes what `seeds` knows to `fuzz/corpus`, beside what is there. To be run after a decoder was added or recordings were:
-/// `cargo test --lib fuzzing::corpus::the_seeds_are_written -- --ignored`.
+/// Writes the seeds to `fuzz/corpus`, next to the existing inputs. Run it after adding a decoder or
+/// recordings: `cargo test -p tribune-fuzzing write_seeds -- --ignored`.
 #[test]
 #[ignore = "writes to fuzz/corpus"]
 fn the_seeds_are_written() {
     for decoder in DECODERS {
         let path = folder(&["corpus", decoder.name]);
-        fs::create_dir_all(&path).expect("a folder");
+        fs::create_dir_all(&path).expect("a directory");
         for (number, seed) in seeds::of(decoder.name).iter().enumerate() {
             fs::write(path.join(format!("seed-{number:03}")), seed).expect("written");
         }
