@@ -1,4 +1,4 @@
-//! Packets, streams and messages of a pool, for `tribune_fuzzing`.
+//! Fuzzing entry points for gossip packets, streams and Serf messages, used by `tribune_fuzzing`.
 
 use super::coordinate;
 use super::keyring::Keyring;
@@ -9,14 +9,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Key of the pools that have one; the recorded vectors use it too.
+/// Encryption key for encrypted pools. The recorded test vectors use the same key.
 const KEY: [u8; 16] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15];
 
 fn address(last: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, last], 8301))
 }
 
-/// A member with both layers.
+/// A pool member with both the SWIM and Serf layers.
 struct Own {
     swim: Swim,
     serf: Serf,
@@ -29,12 +29,12 @@ impl Own {
         config.keyring = keyring;
         let now = Duration::from_secs(100);
         let settings = serf::Settings::new("srv1", address(1));
-        let mut serf = Serf::new(settings, Clocks::default(), now, 7).expect("no tags are short enough");
+        let mut serf = Serf::new(settings, Clocks::default(), now, 7).expect("empty tags fit");
         let swim = Swim::new(config, now, 7, &mut serf);
         Own { swim, serf, now }
     }
 
-    /// Lets time pass and throws away what is to be done.
+    /// Advances the clock and discards all outputs.
     fn pass(&mut self, time: Duration) {
         self.now += time;
         self.swim.tick(self.now, &mut self.serf);
@@ -57,7 +57,7 @@ impl Own {
     }
 }
 
-/// Hands packets to a member, then lets it gossip about what it heard.
+/// Delivers packets to a member, then advances time so that it gossips.
 pub fn packets(packets: &[&[u8]]) {
     let mut own = Own::new(None);
     packets.iter().for_each(|packet| own.packet(packet));
@@ -68,7 +68,8 @@ fn keyring() -> Arc<Keyring> {
     Arc::new(Keyring::new(&[KEY]).expect("a key of 16 bytes"))
 }
 
-/// Hands bytes to a member of an encrypted pool as packet and as stream, raw and, as other members would, sealed.
+/// Delivers the input to a member of an encrypted pool as a packet and as a stream, both raw and
+/// correctly encrypted.
 pub fn encrypted(data: &[u8]) {
     let mut own = Own::new(Some(keyring()));
     let layers = Layers {
@@ -80,8 +81,8 @@ pub fn encrypted(data: &[u8]) {
     };
     own.packet(data);
     let sealed = layers.seal_packet(data, true);
-    let opened = layers.open_packet(&sealed).expect("our own seal");
-    assert!(layers.compression || opened.ends_with(data), "a packet changes on its way");
+    let opened = layers.open_packet(&sealed).expect("a sealed packet opens");
+    assert!(layers.compression || opened.ends_with(data), "packet changed in a round trip");
     own.packet(&sealed);
     for bytes in [data, &layers.seal_stream(data, false)] {
         let message = layers.stream_reader(false).read(bytes);
@@ -91,7 +92,8 @@ pub fn encrypted(data: &[u8]) {
     }
 }
 
-/// Reads a stream in pieces of the size that the first byte tells, and at once, which must be the same.
+/// Checks that reading a stream in chunks (sized by the first byte) and in one piece gives the same
+/// result.
 pub fn stream(data: &[u8]) {
     let Some((size, data)) = data.split_first() else { return };
     let layers = Layers::plain();
@@ -104,7 +106,7 @@ pub fn stream(data: &[u8]) {
             break;
         }
     }
-    assert_eq!(whole, pieced, "the size of the pieces matters");
+    assert_eq!(whole, pieced, "result depends on the chunk size");
     if let Some(message) = whole.transpose() {
         let mut own = Own::new(None);
         own.stream(message);
@@ -112,24 +114,25 @@ pub fn stream(data: &[u8]) {
     }
 }
 
-/// Unpacks a compressed message, and packs the input itself.
+/// Decompresses the input, then checks that it survives a compression round trip.
 pub fn compressed(data: &[u8]) {
     const LIMIT: usize = 1 << 20;
     if let Ok(plain) = wire::decompress(data, LIMIT) {
-        assert!(plain.len() <= LIMIT, "more than allowed");
+        assert!(plain.len() <= LIMIT, "output exceeds the limit");
     }
     let packed = wire::compress(data);
-    let unpacked = wire::decompress(&packed[1..], data.len()).expect("our own packing");
-    assert_eq!(unpacked, data, "packing changes");
+    let unpacked = wire::decompress(&packed[1..], data.len()).expect("compressed data decompresses");
+    assert_eq!(unpacked, data, "data changed in a round trip");
 }
 
-/// Hands user messages and states to the layer above the failure detector; the first byte of each chooses.
+/// Delivers user messages and push/pull states to the Serf layer. The first byte of each selects
+/// the handler.
 pub fn messages(messages: &[&[u8]]) {
     let mut own = Own::new(None);
     let others = [("n2", 2), ("n3", 3)].map(|(name, last)| Node {
         name: name.into(),
         address: address(last),
-        meta: tags::encode(&serf::Tags::default()).expect("no tags are short enough"),
+        meta: tags::encode(&serf::Tags::default()).expect("empty tags fit"),
         versions: [1, 5, 2, 2, 5, 4],
         incarnation: 1,
         state: State::Alive,

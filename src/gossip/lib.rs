@@ -1,13 +1,18 @@
-//! Gossip: who is in the pool, is it alive, and what does everybody have to hear (`spec/gossip.md`).
+//! Gossip: membership, failure detection, user events and queries, wire-compatible with memberlist
+//! and Serf (`spec/gossip.md`).
 //!
-//! | part | what it is for |
+//! [`Pool`] is the handle to a running LAN or WAN pool. It is started from a [`PoolConfig`], lists
+//! each [`Member`] and delivers each [`Event`] to subscribers. One task drives the two sans-I/O
+//! state machines, [`swim::Swim`] and [`serf::Serf`].
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `wire` | packets and streams as bytes: codec, compound, compression, checksum, encryption |
-//! | `keyring` | keys of the pool |
-//! | `swim` | failure detection and membership; no sockets, no clock |
-//! | `serf` | intents, events, queries, tags on top of it; no sockets, no clock |
+//! | `wire` | wire format: codec, compound messages, compression, checksums, encryption |
+//! | `keyring` | encryption keys |
+//! | `swim` | SWIM failure detection and membership; sans-I/O |
+//! | `serf` | intents, user events, queries and tags on top of SWIM; sans-I/O |
 //! | `coordinate` | network coordinates (Vivaldi) |
-//! | `pool` | a running pool: sockets and timers around the parts above |
+//! | `pool` | sockets, timers and files around the modules above |
 
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]

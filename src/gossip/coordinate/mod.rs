@@ -1,6 +1,6 @@
 //! Network coordinates: Vivaldi with height, adjustment and gravity (`spec/gossip.md` 5).
 //!
-//! Every sum is taken in the order of the reference, so that equal input gives equal bits.
+//! Floating-point operations run in the same order as in Consul, so results are bit-identical.
 
 mod payload;
 #[cfg(test)]
@@ -15,34 +15,34 @@ use std::time::Duration;
 use tribune_types::Coordinate;
 use tribune_types::coordinate::DIMENSIONS;
 
-/// Largest error estimate, also that of a new node.
+/// Maximum error estimate, and the initial value for a new node.
 const ERROR_MAX: f64 = 1.5;
-/// Part of an observation that the error estimate takes over.
+/// Weight of a new observation in the error estimate.
 const CE: f64 = 0.25;
-/// Part of an observation that the position takes over.
+/// Weight of a new observation in the position.
 const CC: f64 = 0.25;
-/// Observations behind the adjustment.
+/// Number of samples used to compute the adjustment.
 const ADJUSTMENT_WINDOW: usize = 20;
-/// Smallest height, seconds.
+/// Minimum height, in seconds.
 const HEIGHT_MIN: f64 = 10.0e-6;
-/// Round trips of one node of which the median counts.
+/// Number of RTT samples per node in the median filter.
 const LATENCY_FILTER: usize = 3;
 /// Pull towards the origin; larger is weaker.
 const GRAVITY_RHO: f64 = 150.0;
-/// What counts as no distance.
+/// Distances below this threshold are treated as zero.
 const ZERO: f64 = 1.0e-6;
-/// Longest round trip that is believed.
+/// Maximum RTT accepted as a valid sample.
 const MAX_RTT: Duration = Duration::from_secs(10);
-/// Nodes remembered; the oldest pools that the protocol carries are smaller.
+/// Maximum number of nodes tracked, which exceeds any practical pool size.
 const MAX_NODES: usize = 65_536;
 
-/// What is kept of a node.
+/// Recent RTT samples and the last coordinate of a remote node.
 struct Peer {
     latencies: Vec<f64>,
     coordinate: Coordinate,
 }
 
-/// Our own coordinate and what it learned from.
+/// Maintains the local node's Vivaldi coordinate from RTT observations.
 pub struct Client {
     coordinate: Coordinate,
     origin: Coordinate,
@@ -54,7 +54,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client at the origin. `seed` is for the direction in which two nodes at the same point are pushed apart.
+    /// Creates a client at the origin. `seed` determines the random direction in which two nodes at
+    /// the same point are pushed apart.
     pub fn new(seed: u64) -> Self {
         Client {
             coordinate: Coordinate::default(),
@@ -67,20 +68,20 @@ impl Client {
         }
     }
 
-    /// Our coordinate.
+    /// Returns the local coordinate.
     pub fn coordinate(&self) -> &Coordinate {
         &self.coordinate
     }
 
-    /// Moves us somewhere.
+    /// Replaces the local coordinate.
     pub fn set_coordinate(&mut self, coordinate: Coordinate) -> Result<(), String> {
         check(&coordinate)?;
         self.coordinate = coordinate;
         Ok(())
     }
 
-    /// Learns from a round trip to a node whose coordinate is `other`; returns our new coordinate. Unusable input is an
-    /// error and changes nothing.
+    /// Updates the local coordinate from an RTT to `node`, whose coordinate is `other`, and returns
+    /// it. Invalid input returns an error and changes nothing.
     pub fn update(&mut self, node: &str, other: &Coordinate, rtt: Duration) -> Result<&Coordinate, String> {
         check(other)?;
         if rtt > MAX_RTT {
@@ -102,22 +103,22 @@ impl Client {
         Ok(&self.coordinate)
     }
 
-    /// The newest coordinate of a node that we learned from.
+    /// Returns the last observed coordinate of `node`.
     pub fn of(&self, node: &str) -> Option<&Coordinate> {
         self.peers.get(node).map(|peer| &peer.coordinate)
     }
 
-    /// Forgets a node.
+    /// Removes the cached state for `node`.
     pub fn forget(&mut self, node: &str) {
         self.peers.remove(node);
     }
 
-    /// How often our coordinate became invalid and started again.
+    /// Returns how many times the local coordinate became invalid and was reset.
     pub fn resets(&self) -> u64 {
         self.resets
     }
 
-    /// The median of the node's last round trips.
+    /// Records `rtt` and returns the median of the node's recent samples.
     fn median(&mut self, node: &str, rtt: f64) -> f64 {
         if !self.peers.contains_key(node) {
             if self.peers.len() >= MAX_NODES {
@@ -162,12 +163,12 @@ impl Client {
     }
 }
 
-/// Estimated round trip between two coordinates, whole nanoseconds.
+/// Returns the estimated RTT between two coordinates, truncated to nanoseconds.
 pub fn distance(a: &Coordinate, b: &Coordinate) -> Duration {
     let raw = raw_distance(a, b);
     let adjusted = raw + a.adjustment + b.adjustment;
     let seconds = if adjusted > 0.0 { adjusted } else { raw };
-    // A cast to an integer truncates; what is no number or negative becomes 0.
+    // The cast truncates; NaN and negative values become 0.
     Duration::from_nanos((seconds * 1.0e9) as u64)
 }
 
@@ -199,7 +200,8 @@ fn apply_force(coordinate: &mut Coordinate, force: f64, other: &Coordinate, rng:
     }
 }
 
-/// The unit vector from `from` to `to` and their distance; a random one and 0 when they are at the same point.
+/// Returns the unit vector from `from` to `to` and their distance, or a random unit vector and 0 if
+/// the points coincide.
 fn direction(to: &[f64], from: &[f64], rng: &mut StdRng) -> (Vec<f64>, f64) {
     let scaled = |vec: Vec<f64>, factor: f64| vec.into_iter().map(|part| part * factor).collect::<Vec<_>>();
     let away = difference(to, from);

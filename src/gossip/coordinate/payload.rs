@@ -2,20 +2,20 @@
 
 use tribune_types::{Coordinate, msgpack};
 
-/// The only version there is.
+/// The only defined payload version.
 const VERSION: u8 = 1;
-/// Longest payload that is decoded; a coordinate has 130 bytes.
+/// Maximum payload size in bytes. An encoded coordinate takes 130.
 const MAX_PAYLOAD: usize = 1024;
 
 /// Encodes the payload of an ack: version 1 and the coordinate.
 pub fn encode_payload(coordinate: &Coordinate) -> Vec<u8> {
     let mut out = Vec::with_capacity(130);
     out.push(VERSION);
-    msgpack::to_end_of(&mut out, coordinate).expect("numbers have an encoding");
+    msgpack::to_end_of(&mut out, coordinate).expect("encoding a coordinate cannot fail");
     out
 }
 
-/// Decodes the payload of an ack; `None` when it is of another version or no coordinate.
+/// Decodes the payload of an ack. Returns `None` for an unknown version or malformed coordinate.
 pub fn decode_payload(payload: &[u8]) -> Option<Coordinate> {
     let (&VERSION, body) = payload.split_first()? else { return None };
     if body.len() > MAX_PAYLOAD {

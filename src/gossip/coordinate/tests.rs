@@ -3,7 +3,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
 
-/// Numbers stay texts: the JSON parser may miss a float by its last bit, the standard library does not.
+/// Numbers are kept as strings because the JSON parser can be off by one ULP, unlike `str::parse`.
 type Raw<'a> = &'a RawValue;
 
 #[derive(Deserialize)]
@@ -109,7 +109,7 @@ fn unusable_observations_are_refused() {
     }
     assert_eq!(client.coordinate(), &usable);
     assert_eq!(client.of("n"), None);
-    client.update("n", &usable, Duration::ZERO).expect("no time at all is a time");
+    client.update("n", &usable, Duration::ZERO).expect("a zero RTT is valid");
     assert_eq!(client.of("n"), Some(&usable));
     client.forget("n");
     assert_eq!(client.of("n"), None);

@@ -1,5 +1,6 @@
-//! Keyring files: JSON arrays of base64 keys. Two writers, two looks: compact when an agent creates the file from its
-//! configuration, indented after a change by a key operation (`spec/gossip.md` 4.5, 6.7).
+//! Keyring files: JSON arrays of base64 keys. As in Consul, the JSON is compact when the agent
+//! creates the file from its configuration, and indented after a key operation (`spec/gossip.md`
+//! 4.5, 6.7).
 
 use super::{Error, encode_key};
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -7,11 +8,11 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Longest file that is read; a ring of a thousand keys is shorter.
+/// Maximum file size in bytes, enough for more than a thousand keys.
 const MAX_FILE: u64 = 64 << 10;
 
-/// Creates a keyring file with one key, as an agent does at its first start: compact JSON, mode 0600, directory 0700. An
-/// existing file is left alone. True when it was created.
+/// Creates a keyring file with one key on the agent's first start: compact JSON, mode 0600,
+/// directory mode 0700. Returns `false` and changes nothing if the file exists.
 pub fn create_file(path: &Path, key: &[u8]) -> Result<bool, Error> {
     if path.exists() {
         return Ok(false);
@@ -20,7 +21,7 @@ pub fn create_file(path: &Path, key: &[u8]) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The texts of a file.
+/// Reads the base64 keys from a keyring file.
 pub(super) fn read(path: &Path) -> Result<Vec<String>, Error> {
     let failed = |error: &dyn std::fmt::Display| Error::File(format!("keyring file {}: {error}", path.display()));
     let mut content = Vec::new();
@@ -28,18 +29,18 @@ pub(super) fn read(path: &Path) -> Result<Vec<String>, Error> {
         .and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut content))
         .map_err(|error| failed(&error))?;
     if content.len() as u64 > MAX_FILE {
-        return Err(failed(&"is too long for a keyring"));
+        return Err(failed(&"file is too large"));
     }
-    serde_json::from_slice(&content).map_err(|error| failed(&format_args!("is no JSON array of texts: {error}")))
+    serde_json::from_slice(&content).map_err(|error| failed(&format_args!("not a JSON array of strings: {error}")))
 }
 
-/// Writes the file as it looks after a change.
+/// Writes the keys as indented JSON.
 pub(super) fn write(path: &Path, keys: &[String]) -> Result<(), Error> {
-    let text = serde_json::to_vec_pretty(keys).expect("texts are JSON");
+    let text = serde_json::to_vec_pretty(keys).expect("strings serialize to JSON");
     replace(path, &text)
 }
 
-/// Replaces a file so that a crash leaves the old or the new content.
+/// Replaces a file atomically, so that a crash leaves either the old or the new content.
 fn replace(path: &Path, content: &[u8]) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::File(format!("keyring file {}: {error}", path.display()));
     let directory = path.parent().ok_or_else(|| failed(ErrorKind::InvalidInput.into()))?;

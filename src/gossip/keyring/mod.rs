@@ -1,4 +1,5 @@
-//! Keys of a pool: the first one encrypts, all of them decrypt (`spec/gossip.md` 2.6, 4.5, 6.7).
+//! The gossip keyring. The primary key encrypts; any key can decrypt (`spec/gossip.md` 2.6, 4.5,
+//! 6.7).
 
 mod file;
 #[cfg(test)]
@@ -14,19 +15,19 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Why a key or a change of the ring is refused; the texts are what peers and users see.
+/// An invalid key or keyring operation. The messages are shown to peers and users.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Not 16, 24 or 32 bytes.
+    /// The key is not 16, 24 or 32 bytes long.
     #[error("key size must be 16, 24 or 32 bytes")]
     KeySize,
-    /// Use of a key that is not there.
+    /// The key to use is not installed.
     #[error("Requested key is not in the keyring")]
     UnknownKey,
-    /// Removal of the key in use.
+    /// The primary key cannot be removed.
     #[error("Removing the primary key is not allowed")]
     PrimaryKey,
-    /// A file or a text that holds no keys.
+    /// A file or string does not contain valid keys.
     #[error("{0}")]
     Malformed(String),
     /// A file could not be read or written.
@@ -34,14 +35,14 @@ pub enum Error {
     File(String),
 }
 
-/// A ring of keys, shared by everything that seals or opens. There is always a primary key.
+/// The gossip encryption keys, shared by all senders and receivers. Always has a primary key.
 pub struct Keyring {
-    /// Replaced as a whole: who seals or opens holds no lock meanwhile.
+    /// Copy-on-write, so that no lock is held during encryption or decryption.
     ciphers: RwLock<Arc<[Arc<Cipher>]>>,
 }
 
 impl Keyring {
-    /// A ring of these keys; the first is the primary one. There must be at least one.
+    /// Creates a keyring from at least one key. The first key is the primary.
     pub fn new<K: AsRef<[u8]>>(keys: &[K]) -> Result<Self, Error> {
         let mut ciphers: Vec<Arc<Cipher>> = Vec::with_capacity(keys.len());
         for key in keys {
@@ -56,38 +57,38 @@ impl Keyring {
         Ok(Keyring { ciphers: RwLock::new(ciphers.into()) })
     }
 
-    /// A ring from base64 texts, the first primary.
+    /// Creates a keyring from base64 keys. The first key is the primary.
     pub fn from_base64<T: AsRef<str>>(texts: &[T]) -> Result<Self, Error> {
         let keys = texts.iter().map(|text| decode_key(text.as_ref())).collect::<Result<Vec<_>, _>>()?;
         Keyring::new(&keys)
     }
 
-    /// Raw keys, the primary one first.
+    /// Returns the raw keys, primary first.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         self.ciphers().iter().map(|cipher| cipher.key().to_vec()).collect()
     }
 
-    /// Base64 of the keys, the primary one first.
+    /// Returns the keys in base64, primary first.
     pub fn base64(&self) -> Vec<String> {
         self.ciphers().iter().map(|cipher| encode_key(cipher.key())).collect()
     }
 
-    /// The key that encrypts.
+    /// Returns the primary key.
     pub fn primary(&self) -> Vec<u8> {
         self.primary_cipher().key().to_vec()
     }
 
-    /// The key that encrypts, ready for use.
+    /// Returns the cipher for the primary key.
     pub fn primary_cipher(&self) -> Arc<Cipher> {
         self.ciphers.read()[0].clone()
     }
 
-    /// Keys in the order in which they are tried.
+    /// Returns the ciphers in the order in which decryption tries them.
     pub fn ciphers(&self) -> Arc<[Arc<Cipher>]> {
         self.ciphers.read().clone()
     }
 
-    /// Adds a key; one that is there already is fine.
+    /// Adds a key. Does nothing if it is already installed.
     pub fn install(&self, key: &[u8]) -> Result<(), Error> {
         let cipher = Cipher::new(key).ok_or(Error::KeySize)?;
         let mut ciphers = self.ciphers.write();
@@ -107,7 +108,7 @@ impl Keyring {
         Ok(())
     }
 
-    /// Removes a key that is not the primary one; an absent one is fine.
+    /// Removes a key other than the primary. Does nothing if it is not installed.
     pub fn remove(&self, key: &[u8]) -> Result<(), Error> {
         let mut ciphers = self.ciphers.write();
         if ciphers[0].key() == key {
@@ -124,14 +125,14 @@ impl Keyring {
             .map_err(|error| Error::Malformed(format!("keyring file {}: {error}", path.display())))
     }
 
-    /// Writes the keyring file as it looks after a change: two spaces of indent, mode 0600, replaced atomically.
+    /// Atomically writes the keyring file, with two-space indentation and mode 0600.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         file::write(path, &self.base64())
     }
 }
 
 impl fmt::Debug for Keyring {
-    /// Never shows a key.
+    /// Prints only the number of keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Keyring({} keys)", self.ciphers().len())
     }
@@ -143,7 +144,7 @@ pub fn decode_key(text: &str) -> Result<Vec<u8>, Error> {
     if matches!(key.len(), 16 | 24 | 32) { Ok(key) } else { Err(Error::KeySize) }
 }
 
-/// Base64 of a key.
+/// Encodes a key as base64.
 pub fn encode_key(key: &[u8]) -> String {
     STANDARD.encode(key)
 }

@@ -53,8 +53,8 @@ fn files_have_both_looks_of_the_reference() {
     let text = "[\n  \"AQEBAQEBAQEBAQEBAQEBAQ==\",\n  \"AgICAgICAgICAgICAgICAgICAgICAgIC\"\n]";
     assert_eq!(std::fs::read_to_string(&path).expect("written"), text);
     assert_eq!(Keyring::load(&path).expect("our own file").keys(), ring.keys());
-    assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
-    assert_eq!(std::fs::metadata(path.parent().expect("one")).expect("there").permissions().mode() & 0o777, 0o700);
+    assert_eq!(std::fs::metadata(&path).expect("exists").permissions().mode() & 0o777, 0o600);
+    assert_eq!(std::fs::metadata(path.parent().expect("a parent")).expect("exists").permissions().mode() & 0o777, 0o700);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Addresses to join: `host`, `host:port`, `name/host:port` (`spec/gossip.md` 3.11).
+//! Parsing and resolution of join addresses: `host`, `host:port` or `name/host:port`
+//! (`spec/gossip.md` 3.11).
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -8,15 +9,15 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tribune_env::net::{TcpStream, lookup_host};
 
-/// Time for the question over TCP; what it misses, the resolver of the system finds.
+/// Timeout for the DNS query over TCP, after which the system resolver is used.
 const TCP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Where the name server of this machine is told.
+/// The system's resolver configuration.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// A text that names one or many addresses.
+/// A join target, which may resolve to several IP addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinAddress {
-    /// Name of the node there, when it is known.
+    /// Name of the target node, if known.
     pub name: Option<String>,
     /// IP address or host name.
     pub host: String,
@@ -25,10 +26,10 @@ pub struct JoinAddress {
 }
 
 impl JoinAddress {
-    /// Parses a text; without a port it means `default_port`.
+    /// Parses a join address, using `default_port` if it has no port.
     ///
     /// # Errors
-    /// Not an address; the text says why.
+    /// Returns an error if the address is malformed.
     pub fn parse(text: &str, default_port: u16) -> Result<JoinAddress, String> {
         let (name, rest) = match text.split_once('/') {
             Some(("", _)) => return Err("empty node name provided".into()),
@@ -56,10 +57,10 @@ impl JoinAddress {
         }
     }
 
-    /// All IP addresses of the host.
+    /// Resolves the host to all of its IP addresses.
     ///
     /// # Errors
-    /// There is none.
+    /// Returns an error if the host has no addresses.
     pub async fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
         if let Ok(ip) = self.host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip.to_canonical(), self.port)]);
@@ -81,7 +82,7 @@ impl JoinAddress {
     }
 }
 
-/// The address in the form that is resolved to others.
+/// Formats an address as `name/address`, or `address` if there is no name.
 pub fn display(name: Option<&str>, address: SocketAddr) -> String {
     match name {
         Some(name) => format!("{name}/{address}"),
@@ -89,7 +90,8 @@ pub fn display(name: Option<&str>, address: SocketAddr) -> String {
     }
 }
 
-/// Asks the first name server for everything under a name, over TCP because long lists do not fit into a packet.
+/// Sends an ANY query to the first name server. Uses TCP because long address lists do not fit in a
+/// UDP response.
 async fn ask_over_tcp(host: &str) -> Option<Vec<IpAddr>> {
     let config = tokio::fs::read_to_string(RESOLV_CONF).await.ok()?;
     let server = name_server(&config)?;
@@ -119,7 +121,7 @@ async fn question(server: SocketAddr, host: &str) -> Option<Vec<IpAddr>> {
     addresses(&answer)
 }
 
-/// The addresses of an answer.
+/// Extracts the A and AAAA addresses from a DNS response.
 fn addresses(answer: &[u8]) -> Option<Vec<IpAddr>> {
     let answer = Message::from_vec(answer).ok()?;
     let ip = |data: &RData| match data {
@@ -206,8 +208,8 @@ mod tests {
 
     #[tokio::test]
     async fn names_without_addresses_are_an_error() {
-        let address = JoinAddress::parse("nobody.invalid", 8301).unwrap();
-        assert_eq!(address.resolve().await, Err("lookup nobody.invalid: no such host".into()));
+        let address = JoinAddress::parse("missing.invalid", 8301).unwrap();
+        assert_eq!(address.resolve().await, Err("lookup missing.invalid: no such host".into()));
         let address = JoinAddress::parse("localhost:9", 8301).unwrap();
         assert!(address.resolve().await.unwrap().contains(&"127.0.0.1:9".parse().unwrap()));
     }

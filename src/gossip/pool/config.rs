@@ -15,55 +15,56 @@ use tribune_types::Cidr;
 pub struct PoolConfig {
     /// Name of this node in the pool.
     pub name: String,
-    /// Where packets and streams arrive; port 0 takes a free one.
+    /// Bind address for UDP and TCP. Port 0 picks a free port.
     pub bind: SocketAddr,
-    /// Where others find this node; an unspecified address means the bound one, port 0 the bound one.
+    /// Address advertised to other members. An unspecified IP or port 0 defaults to the bound one.
     pub advertise: SocketAddr,
-    /// Tags.
+    /// Tags of the local node.
     pub tags: Tags,
-    /// Delegate version to speak: 4 as agents do, 5 as a stand-alone Serf agent.
+    /// Delegate protocol version: 4 for Consul agents, 5 for a standalone Serf agent.
     pub delegate_version: u8,
-    /// Timings.
+    /// Probe, gossip and push/pull timing.
     pub timing: Timing,
     /// Keys of 16, 24 or 32 bytes, the primary one first; empty for no encryption.
     pub keys: Vec<Vec<u8>>,
     /// File that changes of the keyring are saved to.
     pub keyring_file: Option<PathBuf>,
-    /// Refuse what is not encrypted.
+    /// Whether to reject unencrypted traffic.
     pub verify_incoming: bool,
-    /// Encrypt what is sent.
+    /// Whether to encrypt outgoing traffic.
     pub verify_outgoing: bool,
-    /// Compress what is sent.
+    /// Whether to compress outgoing traffic.
     pub compression: bool,
-    /// Record of the members for the next start.
+    /// Path of the Serf snapshot, used to rejoin after a restart.
     pub snapshot_path: Option<PathBuf>,
-    /// Join the recorded members even after a leave.
+    /// Whether to rejoin the members in the snapshot even after a graceful leave.
     pub rejoin_after_leave: bool,
-    /// How long the recorded members are left alone so that another join can succeed first.
+    /// Delay before rejoining the members in the snapshot, so that another join can succeed first.
     pub rejoin_delay: Duration,
-    /// Age at which a failed member is forgotten.
+    /// Time after which a failed member is reaped.
     pub reconnect_timeout: Duration,
-    /// Age at which a member that left is forgotten.
+    /// Time after which a member that left is reaped.
     pub tombstone_timeout: Duration,
-    /// Networks that members may live in; empty allows all.
+    /// Networks from which members are accepted. Empty allows all.
     pub allowed_cidrs: Vec<Cidr>,
-    /// Ask the pool who is right when another node has our name, and shut down if it is the other.
+    /// Whether to resolve a name conflict by querying the pool, and shut down if the other node
+    /// wins.
     pub resolve_conflicts: bool,
-    /// Who may be a member.
+    /// Callback that decides which members are admitted.
     pub merge_check: Option<MergeCheck>,
-    /// Do without network coordinates.
+    /// Whether to disable network coordinates.
     pub disable_coordinates: bool,
-    /// Longest user event, bytes; at most 9216.
+    /// Maximum size of a user event in bytes, at most 9216.
     pub event_size_limit: usize,
-    /// How long a leave waits at the end for the news to spread.
+    /// How long a leave waits at the end for the announcement to propagate.
     pub leave_propagate_delay: Duration,
     /// How long a leave waits for its broadcasts to be sent.
     pub broadcast_timeout: Duration,
-    /// Number of broadcasts of a kind that are kept at least (`spec/gossip.md` 4.6).
+    /// Lower bound on the maximum depth of each broadcast queue (`spec/gossip.md` 4.6).
     pub min_queue_depth: usize,
-    /// Slots of a listener's channel.
+    /// Capacity of each subscriber's event channel.
     pub event_channel_size: usize,
-    /// Another way to some of the members.
+    /// Transport for members that are only reachable through mesh gateways.
     pub detour: Option<Arc<dyn Detour>>,
     /// Name of the pool in the log.
     pub log: Logger,
@@ -72,7 +73,7 @@ pub struct PoolConfig {
 }
 
 impl PoolConfig {
-    /// The settings of an agent's LAN pool under this name and address.
+    /// Returns the default LAN pool settings for a node name and bind address.
     pub fn new(name: impl Into<String>, bind: SocketAddr) -> PoolConfig {
         PoolConfig {
             name: name.into(),

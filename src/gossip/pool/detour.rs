@@ -1,5 +1,5 @@
-//! Members that are not reached at their addresses: another way leads there, such as gateways between datacenters
-//! (`spec/gossip.md` 6.5).
+//! Transport for members that cannot be reached at their advertised address, as in WAN federation
+//! through mesh gateways (`spec/gossip.md` 6.5).
 
 use super::driver::Link;
 use crate::serf::{Layer, Logger};
@@ -17,42 +17,42 @@ use tokio::time::timeout;
 use tribune_telemetry::limits;
 use tribune_types::error::os_text;
 
-/// Packets for one member that wait for its connection; more are lost, as packets may be.
+/// Maximum number of packets queued for one member's connection. Further packets are dropped.
 const MAX_WAITING: usize = 256;
-/// A connection without packets is closed after this time, before the other side does it.
+/// Idle outgoing connections are closed after this time, before the peer's read timeout expires.
 const IDLE: Duration = Duration::from_secs(100);
-/// What the other side is given between two packets, and for each.
+/// Timeout for receiving the next complete packet on an incoming connection.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Longest wait for a connection, and for room in it.
+/// Timeout for connecting and for each write.
 const STUCK: Duration = Duration::from_secs(10);
 
-/// Both directions of a connection.
+/// A bidirectional byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// A connection of any kind.
+/// A type-erased connection.
 pub type AnyStream = Box<dyn Duplex>;
 
-/// What a connection carries.
+/// The kind of traffic on a gateway connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carried {
-    /// Packets, each behind its length.
+    /// Length-prefixed gossip packets.
     Packets,
-    /// What a stream of the pool does.
+    /// One gossip stream exchange, such as a push/pull.
     Stream,
 }
 
-/// Another way to some members.
+/// Connects to members through gateways instead of at their advertised address.
 pub trait Detour: Send + Sync + 'static {
-    /// The member with this name is reached this way only.
+    /// Returns whether `member` must be reached through this transport.
     fn leads_to(&self, member: &str) -> bool;
 
-    /// Connects to such a member. The error says why not.
+    /// Opens a connection to `member` for the given kind of traffic.
     fn connect<'a>(&'a self, member: &'a str, carried: Carried) -> BoxFuture<'a, Result<AnyStream, String>>;
 }
 
-/// Connections that carry packets, by the names of the members at their ends.
+/// Outgoing packet connections through the gateway transport, by member name.
 pub(super) struct Carriers {
     detour: Arc<dyn Detour>,
     log: Logger,
@@ -87,14 +87,14 @@ impl Carriers {
     }
 }
 
-/// Carries packets to a member until there are none for a while or the connection ends.
+/// Forwards packets to a member until the connection is idle or closed.
 async fn carry(detour: &dyn Detour, member: &str, mut packets: mpsc::Receiver<Bytes>) -> Result<(), String> {
     let connected = timeout(STUCK, detour.connect(member, Carried::Packets)).await;
     let (mut reader, mut writer) = split(connected.map_err(|_| "i/o timeout".to_owned())??);
     loop {
         let packet = tokio::select! {
             packet = timeout(IDLE, packets.recv()) => packet,
-            // nothing comes back but the end
+            // The peer never sends data, so a completed read means it closed the connection.
             _ = reader.read_u8() => return Ok(()),
         };
         let Ok(Some(packet)) = packet else { return Ok(()) };
@@ -108,7 +108,7 @@ async fn carry(detour: &dyn Detour, member: &str, mut packets: mpsc::Receiver<By
     }
 }
 
-/// Takes packets from a connection until it ends. The error is not the end itself.
+/// Receives packets from a connection until it closes. A clean close is not an error.
 pub(super) async fn take_packets(link: &Link, mut stream: AnyStream, from: SocketAddr) -> io::Result<()> {
     loop {
         let read = async {
@@ -119,7 +119,7 @@ pub(super) async fn take_packets(link: &Link, mut stream: AnyStream, from: Socke
             };
             if len > MAX_PACKET {
                 limits::GOSSIP_PACKET.exceeded();
-                return Err(io::Error::new(ErrorKind::InvalidData, format!("a packet of {len} bytes")));
+                return Err(io::Error::new(ErrorKind::InvalidData, format!("packet of {len} bytes is too large")));
             }
             let mut packet = vec![0; len];
             stream.read_exact(&mut packet).await?;

@@ -1,4 +1,5 @@
-//! The slow work of a pool: its snapshot and its keyring file, in order and off the core.
+//! Background task that writes the Serf snapshot and keyring file in order, so that disk I/O does
+//! not block the driver.
 
 use super::driver::Link;
 use super::snapshot::{Record, Snapshot};
@@ -12,20 +13,21 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tribune_env::spawn_blocking;
 
-/// How long clocks may wait to be written together.
+/// Maximum delay before clock records are flushed.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
-/// How long members may: whoever is killed just after it has joined must find the others again.
+/// Maximum delay before member records are flushed. It is short so that a node killed right after
+/// joining can still rejoin.
 const FLUSH_MEMBERS: Duration = Duration::from_millis(20);
 
-/// Work for the disk.
+/// A job for the disk task.
 pub(super) enum Job {
-    /// Record this soon.
+    /// Append a record to the snapshot.
     Record(Record),
-    /// Work on the keyring and answer.
+    /// Apply a keyring operation and respond to its query.
     Keys(KeyOperation, Answering),
 }
 
-/// Carries out jobs until nobody can send any more.
+/// The disk task. Runs jobs until all senders are dropped.
 pub(super) struct Disk {
     pub jobs: mpsc::Receiver<Job>,
     pub snapshot: Option<Snapshot>,
@@ -94,7 +96,7 @@ impl Disk {
             self.log.error(Layer::Serf, text);
         }
         match encode_response(&query, response) {
-            // A pool that shuts down answers no more.
+            // No response is sent if the pool is shutting down.
             Ok(encoded) => drop(self.link.run(move |driver| driver.answer(&query, encoded)).await),
             Err(error) => self.log.error(Layer::Serf, format_args!("Failed to respond to key query: {error}")),
         }

@@ -1,4 +1,5 @@
-//! The task that owns the core of a pool: packets, commands and time go in, and what the core wants is carried out.
+//! The driver task, which owns the SWIM and Serf state machines. It feeds them packets, commands
+//! and timer ticks, and executes their outputs.
 
 use super::detour::Carriers;
 use super::disk::Job;
@@ -20,29 +21,30 @@ use tokio::time::{Instant, sleep_until};
 use tribune_env::net::UdpSocket;
 use tribune_types::error::{Error, Result, os_text};
 
-/// Commands that wait for the core.
+/// Capacity of the driver's command channel.
 pub(super) const MAX_COMMANDS: usize = 1024;
-/// Packets and commands that are taken at one wakeup.
+/// Maximum number of packets or commands handled per wakeup.
 const BATCH: usize = 64;
-/// Packets that wait for room in the socket's buffer; more are lost, as packets may be.
+/// Maximum number of packets queued while the socket's send buffer is full. Further packets are
+/// dropped.
 const MAX_UNSENT: usize = 1024;
 
-/// Something to do with the core.
+/// A closure that runs on the driver task.
 pub(super) type Command = Box<dyn FnOnce(&mut Driver) + Send>;
 
-/// Reaches the task that owns the core.
+/// A handle for running commands on the driver task.
 #[derive(Clone)]
 pub(super) struct Link(pub mpsc::Sender<Command>);
 
 impl Link {
-    /// Runs something in the core's task.
+    /// Runs `job` on the driver task and returns its result.
     ///
     /// # Errors
-    /// The pool is shut down.
+    /// Returns an error if the pool is shut down.
     pub async fn run<T: Send + 'static>(&self, job: impl FnOnce(&mut Driver) -> T + Send + 'static) -> Result<T> {
         let (done, result) = oneshot::channel();
         let command: Command = Box::new(move |driver| {
-            // Whoever asked may have gone away.
+            // The caller may have been cancelled.
             let _ = done.send(job(driver));
         });
         let gone = || Error::new("gossip pool is shut down");
@@ -51,7 +53,7 @@ impl Link {
     }
 }
 
-/// The core and everything around it that only its own task touches.
+/// The SWIM and Serf state machines, with the I/O state that only the driver task uses.
 pub(super) struct Driver {
     pub swim: Swim,
     pub serf: Serf,
@@ -106,7 +108,7 @@ impl Driver {
         self.shared.listeners.lock().clear();
     }
 
-    /// The core's time.
+    /// Returns the time since the pool started, which is the state machines' clock.
     pub fn now(&self) -> Time {
         self.start.elapsed()
     }
@@ -143,7 +145,7 @@ impl Driver {
         self.shared.config.log.error(Layer::Memberlist, text);
     }
 
-    /// Carries out what the core wants and publishes what it knows.
+    /// Executes the state machines' pending outputs and publishes the member list and stats.
     pub fn flush(&mut self) {
         loop {
             if self.serf.take_changed() {
@@ -175,7 +177,7 @@ impl Driver {
             }
             serf::Output::Reply(key, reply) => {
                 if let Some(replies) = self.replies.get(&key) {
-                    // The asker has gone away or does not keep up with its own question.
+                    // Drop the reply if the caller is gone or is not keeping up.
                     let _ = replies.try_send(reply);
                 }
             }
@@ -207,14 +209,15 @@ impl Driver {
     fn transmit(&mut self, output: swim::Output) {
         match output {
             swim::Output::Packet { to, bytes } => self.send(to, bytes),
-            // the back-up of a probe, or a look at an address, would go the way of the packets
+            // Skip TCP fallback pings and address checks for members behind a gateway: they would
+            // take the same path as the packets.
             swim::Output::Dial(Dial { name: Some(name), exchange: Exchange::Ping { .. }, .. })
             | swim::Output::LookUp { name, .. }
                 if self.carriers.as_ref().is_some_and(|carriers| carriers.lead_to(&name)) => {}
             swim::Output::Dial(dial) => {
                 let streams = self.streams.clone();
                 tokio::spawn(async move {
-                    // The core learns and logs how it ended.
+                    // The SWIM layer receives and logs the outcome.
                     let _ = streams.dial(dial).await;
                 });
             }
@@ -222,7 +225,7 @@ impl Driver {
                 let streams = self.streams.clone();
                 tokio::spawn(async move {
                     if streams.is_vacant(at).await {
-                        // A pool that shuts down believes nothing more.
+                        // This only fails when the pool is shutting down.
                         let _ = streams.link.run(move |driver| driver.vacant(&name, at)).await;
                     }
                 });
@@ -231,7 +234,7 @@ impl Driver {
         }
     }
 
-    /// Sends at once, or as soon as the socket takes it.
+    /// Sends a packet immediately, or queues it until the socket is writable.
     fn send(&mut self, to: Place, bytes: Bytes) {
         if let (Some(name), Some(carriers)) = (&to.name, &mut self.carriers)
             && carriers.lead_to(name)
@@ -262,13 +265,13 @@ impl Driver {
         while let Some((to, bytes)) = self.unsent.front() {
             match self.socket.try_send_to(bytes, self.reachable(*to)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // An error means this receiver only.
+                // Any other error affects only this destination.
                 _ => drop(self.unsent.pop_front()),
             }
         }
     }
 
-    /// The address in the family of the socket.
+    /// Converts an address to the socket's address family.
     fn reachable(&self, to: SocketAddr) -> SocketAddr {
         match to.ip() {
             IpAddr::V4(ip) if self.shared.bound.is_ipv6() => SocketAddr::new(ip.to_ipv6_mapped().into(), to.port()),
@@ -276,7 +279,7 @@ impl Driver {
         }
     }
 
-    /// Tells the listeners and the record.
+    /// Delivers an event to subscribers and records it in the snapshot.
     fn tell(&mut self, event: Event) {
         for record in Record::of(&event) {
             self.job(Job::Record(record));
@@ -291,13 +294,13 @@ impl Driver {
             Err(mpsc::error::TrySendError::Closed(_)) => false,
         });
         if lost && !self.lagging {
-            let text = format_args!("a listener does not keep up: events are lost");
+            let text = format_args!("dropping events because a subscriber is too slow");
             self.shared.config.log.warn(Layer::Serf, text);
         }
         self.lagging = lost;
     }
 
-    /// A query as listeners get it: answering it goes back to the core.
+    /// Wraps a query for subscribers. Its response is sent through the driver task.
     fn incoming(&self, query: Answering) -> IncomingQuery {
         let deadline = Instant::now() + query.timeout;
         let (answered, link) = (AtomicBool::new(false), self.streams.link.clone());
@@ -312,15 +315,16 @@ impl Driver {
             }
             let query = query.clone();
             let command: Command = Box::new(move |driver| driver.answer(&query, encoded));
-            link.0.try_send(command).map_err(|_| Error::new("gossip pool does not take answers"))
+            link.0.try_send(command).map_err(|_| Error::new("failed to send response: gossip pool is busy or shut down"))
         };
         IncomingQuery { ltime, id, name, payload, source, source_address: to, timeout, answer: Arc::new(answer) }
     }
 
-    /// Gives work to the disk. When the disk is far behind, records are lost; the next ones make up for it.
+    /// Queues a job for the disk task. If the queue is full the job is dropped; later records
+    /// compensate.
     pub fn job(&mut self, job: Job) {
         if self.jobs.try_send(job).is_err() {
-            self.shared.config.log.warn(Layer::Serf, format_args!("the disk is behind: a record is lost"));
+            self.shared.config.log.warn(Layer::Serf, format_args!("dropping a snapshot record because the disk is too slow"));
         }
     }
 
@@ -337,7 +341,7 @@ impl Driver {
         }
     }
 
-    /// Wakes those whose broadcast has been sent.
+    /// Wakes callers whose broadcast has been sent.
     fn notify(&mut self) {
         if self.leaving.is_some() && self.swim.is_leave_done() {
             self.leaving.take();
@@ -358,18 +362,19 @@ impl Driver {
         }
     }
 
-    /// Sends the answer to a query.
+    /// Sends the response to a query.
     pub fn answer(&mut self, query: &Answering, encoded: Bytes) {
         self.serf.send_answer(query, encoded);
     }
 
-    /// Gives the core a packet that came another way.
+    /// Delivers a packet from an authenticated gateway connection to the SWIM layer.
     pub fn packet_of_known(&mut self, from: SocketAddr, packet: &[u8]) {
         let now = self.now();
         self.swim.packet_of_known(now, from, packet, &mut self.serf);
     }
 
-    /// Gives the core the message of an accepted stream; `known` says that its sender has proven to belong to the pool.
+    /// Delivers the message of an accepted stream to the SWIM layer. `authenticated` means that the
+    /// sender has proven that it belongs to the pool.
     pub fn accept_stream(
         &mut self,
         from: SocketAddr,
@@ -383,19 +388,19 @@ impl Driver {
         }
     }
 
-    /// Merges the state of an accepted exchange.
+    /// Merges the remote state of an accepted push/pull.
     pub fn merge(&mut self, from: SocketAddr, state: PushPull) {
         let now = self.now();
-        // The core logs a refusal.
+        // The SWIM layer logs a rejection.
         let _ = self.swim.merge(now, from, state, &mut self.serf);
     }
 
-    /// What to write on a stream that we opened.
+    /// Returns the request to write on an outgoing stream.
     pub fn stream_request(&mut self, exchange: &Exchange) -> Vec<u8> {
         self.swim.stream_request(exchange, &mut self.serf)
     }
 
-    /// Gives the core the end of a stream that we opened.
+    /// Delivers the reply or error from an outgoing stream to the SWIM layer.
     pub fn stream_reply(
         &mut self,
         to: SocketAddr,
@@ -406,19 +411,19 @@ impl Driver {
         self.swim.stream_reply(now, to, exchange, reply, &mut self.serf)
     }
 
-    /// Tells the core that nobody listens at the address of a member.
+    /// Reports to the SWIM layer that nothing is listening at a member's address.
     fn vacant(&mut self, name: &Arc<str>, at: SocketAddr) {
         let now = self.now();
         self.swim.vacant(now, name, at, &mut self.serf);
     }
 
-    /// A join of the whole state with this address.
+    /// Builds the push/pull request that joins the node at `to`.
     pub fn join_dial(&self, to: SocketAddr, name: Option<&str>) -> Dial {
         let deadline = self.now() + self.swim.config().timing.stream_timeout;
         Dial { to, name: name.map(Arc::from), exchange: Exchange::PushPull { join: true }, deadline }
     }
 
-    /// The receiver of what is told when the ticket's broadcast has been sent.
+    /// Returns a receiver that completes when the ticket's broadcast has been sent.
     pub fn wait_for(&mut self, ticket: Ticket) -> oneshot::Receiver<()> {
         let (done, waiting) = oneshot::channel();
         self.tickets.insert(ticket, done);

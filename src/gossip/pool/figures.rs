@@ -1,4 +1,5 @@
-//! Figures of a pool for readers that must not wait (`spec/http-api.md` 3.2, `info`).
+//! Pool statistics that can be read without waiting for the driver (`spec/http-api.md` 3.2,
+//! `info`).
 
 use crate::serf::Clocks;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ const NAMES: [&str; 8] = [
     "coordinate_resets",
 ];
 
-/// The newest figures of the core.
+/// The latest statistics published by the driver.
 #[derive(Debug, Default)]
 pub(super) struct Figures([AtomicU64; NAMES.len()]);
 

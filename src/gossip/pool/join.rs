@@ -1,11 +1,13 @@
-//! Joining: from texts to exchanges with everybody behind them (`spec/gossip.md` 3.11).
+//! Joining a pool: resolves join addresses and runs a push/pull with each result (`spec/gossip.md`
+//! 3.11).
 
 use super::address::{JoinAddress, display};
 use super::stream::Streams;
 use crate::serf::Layer;
 use crate::swim::{Dial, Exchange};
 
-/// Joins everybody behind one text; returns how many worked, and what went wrong with the others.
+/// Joins every IP address that `target` resolves to. Returns the number of successes and the
+/// errors.
 pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -> (usize, Vec<String>) {
     let unresolved = |error: String| {
         let text = format!("Failed to resolve {text}: {error}");
@@ -49,7 +51,7 @@ pub(super) async fn join_one(streams: &Streams, text: &str, default_port: u16) -
     (joined, errors)
 }
 
-/// Several errors as one text, in the form of the reference.
+/// Formats several errors as one message, in Consul's multierror format.
 pub(super) fn list(errors: &[String]) -> String {
     let count = if errors.len() == 1 { "1 error".to_owned() } else { format!("{} errors", errors.len()) };
     let lines: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();

@@ -9,24 +9,24 @@ use futures::future::BoxFuture;
 use tribune_types::error::Result;
 
 impl Pool {
-    /// Adds a key to every keyring.
+    /// Installs a key on every member.
     pub fn install_key<'a>(&'a self, key: &'a [u8], relay_factor: u8) -> BoxFuture<'a, KeyReply> {
         Box::pin(
             async move { self.change_keys(KeyOperation::Install(Bytes::copy_from_slice(key)), relay_factor).await },
         )
     }
 
-    /// Makes an installed key the one that everybody encrypts with.
+    /// Makes an installed key the primary on every member.
     pub fn use_key<'a>(&'a self, key: &'a [u8], relay_factor: u8) -> BoxFuture<'a, KeyReply> {
         Box::pin(async move { self.change_keys(KeyOperation::Use(Bytes::copy_from_slice(key)), relay_factor).await })
     }
 
-    /// Takes a key from every keyring.
+    /// Removes a key from every member.
     pub fn remove_key<'a>(&'a self, key: &'a [u8], relay_factor: u8) -> BoxFuture<'a, KeyReply> {
         Box::pin(async move { self.change_keys(KeyOperation::Remove(Bytes::copy_from_slice(key)), relay_factor).await })
     }
 
-    /// Counts who holds which keys.
+    /// Lists the installed keys and how many members have each.
     pub fn list_keys(&self, relay_factor: u8) -> BoxFuture<'_, KeyReply> {
         Box::pin(async move {
             let _turn = self.shared.key_operations.read().await;
@@ -52,7 +52,7 @@ impl Pool {
         reply
     }
 
-    /// Asks, and waits until all have answered or the time is over.
+    /// Sends the query and collects responses until all members have responded or it times out.
     async fn collect(&self, operation: &KeyOperation, relay_factor: u8, reply: &mut KeyReply) -> Result<()> {
         let (name, payload) = operation.query();
         let request = QueryRequest { name, payload, relay_factor, ..QueryRequest::default() };

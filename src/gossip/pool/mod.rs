@@ -1,4 +1,5 @@
-//! A running pool: sockets and timers around SWIM and Serf, and the handle that the agent and the server hold.
+//! A running gossip pool: sockets and timers around SWIM and Serf, and the [`Pool`] handle used by
+//! agents and servers.
 
 mod address;
 mod config;
@@ -42,21 +43,21 @@ use tokio::time::{sleep, timeout};
 use tribune_types::coordinate::Coordinate;
 use tribune_types::error::{Error, Result, os_text};
 
-/// Answers that wait for the asker of a query, for each member.
+/// Capacity of a query's reply channel, per member.
 const REPLIES_PER_MEMBER: usize = 4;
-/// Answers that wait for the asker of a query at least.
+/// Minimum capacity of a query's reply channel.
 const MIN_REPLIES: usize = 64;
 
-/// Where this node stands in its own pool.
+/// Lifecycle state of the local node in a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PoolState {
-    /// A member.
+    /// An active member.
     Alive,
-    /// On its way out.
+    /// A graceful leave is in progress.
     Leaving,
-    /// Out, but still listening.
+    /// The node has left, but its sockets are still open.
     Left,
-    /// Silent.
+    /// The pool has stopped.
     Shutdown,
 }
 
@@ -66,7 +67,7 @@ pub struct Pool {
     shared: Arc<Shared>,
 }
 
-/// What the handles and the task of the core share.
+/// State shared between the handles and the driver task.
 struct Shared {
     config: PoolConfig,
     address: SocketAddr,
@@ -79,7 +80,7 @@ struct Shared {
     listeners: Mutex<Vec<mpsc::Sender<Event>>>,
     positions: RwLock<HashMap<String, Coordinate>>,
     figures: Figures,
-    /// Changes of the keyring run one after the other.
+    /// Serializes keyring changes.
     key_operations: tokio::sync::RwLock<()>,
     /// A call of [`Pool::join`] has tried all its addresses.
     tried_joining: AtomicBool,
@@ -102,7 +103,7 @@ impl Shared {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// Remembers where a member and this node are in the latency space.
+    /// Stores the network coordinates of a member and of the local node.
     fn place(&self, node: String, coordinate: Coordinate, own: Coordinate) {
         let mut positions = self.positions.write();
         positions.insert(node, coordinate);
@@ -111,41 +112,44 @@ impl Shared {
 }
 
 impl Pool {
-    /// Opens the sockets, joins the members of the snapshot in the background, and serves from then on.
+    /// Opens the sockets, starts the pool's tasks and rejoins the members in the snapshot in the
+    /// background.
     ///
     /// # Errors
-    /// A socket could not be opened, a file not be read, or a setting does not fit (tags or keys of a wrong length).
+    /// Returns an error if a socket or file cannot be opened, or a setting is invalid (such as
+    /// oversized tags or a key of the wrong length).
     pub fn start(config: PoolConfig) -> BoxFuture<'static, Result<Pool>> {
         Box::pin(async move { start::start(config).await })
     }
 
-    /// All members that are not forgotten, sorted by name; a cheap look at a published list.
+    /// Returns all members that have not been reaped, sorted by name. This is a cheap `Arc` clone.
     pub fn members(&self) -> Arc<Vec<Arc<Member>>> {
         self.shared.members.load_full()
     }
 
-    /// The member of this name.
+    /// Returns the member called `name`.
     pub fn member(&self, name: &str) -> Option<Arc<Member>> {
         let members = self.shared.members.load();
         members.binary_search_by(|member| member.name.as_str().cmp(name)).ok().map(|found| Arc::clone(&members[found]))
     }
 
-    /// This node.
+    /// Returns the local member.
     pub fn local(&self) -> Arc<Member> {
-        self.member(&self.shared.config.name).expect("the own node is never forgotten")
+        self.member(&self.shared.config.name).expect("the local node is never reaped")
     }
 
-    /// Number of members that are alive.
+    /// Returns the number of alive members.
     pub fn alive_count(&self) -> usize {
         self.shared.members.load().iter().filter(|member| member.is_alive()).count()
     }
 
-    /// Counts the changes of the member list.
+    /// Returns a counter that increases whenever the member list changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.shared.changes.subscribe()
     }
 
-    /// What happens from now on. A listener that falls behind loses events, and the log says so.
+    /// Subscribes to future events. If the subscriber falls behind, events are dropped and a
+    /// warning is logged.
     pub fn subscribe(&self) -> mpsc::Receiver<Event> {
         let (listener, events) = mpsc::channel(self.shared.config.event_channel_size.max(1));
         if self.state() != PoolState::Shutdown {
@@ -154,16 +158,16 @@ impl Pool {
         events
     }
 
-    /// The address others use for this node.
+    /// Returns the advertised address of the local node.
     pub fn address(&self) -> SocketAddr {
         self.shared.address
     }
 
-    /// Joins the pools behind `host`, `host:port` or `name/host:port` and counts the addresses that worked. Events from
-    /// before are not delivered.
+    /// Joins the nodes at `host`, `host:port` or `name/host:port` and returns how many were joined.
+    /// User events from before the join are not delivered.
     ///
     /// # Errors
-    /// None of them worked; the text tells why, one line each (`spec/gossip.md` 3.11).
+    /// Returns an error with one line per address if none could be joined (`spec/gossip.md` 3.11).
     pub fn join<'a>(&'a self, addresses: &'a [String]) -> BoxFuture<'a, Result<usize>> {
         Box::pin(async move {
             if self.state() != PoolState::Alive {
@@ -194,8 +198,8 @@ impl Pool {
         self.shared.tried_joining.load(Ordering::Acquire)
     }
 
-    /// Serves a connection that came another way than to the sockets of the pool, until it ends. Who is at its other end has
-    /// proven to belong to the pool.
+    /// Serves a connection that arrived through a gateway until it closes. The caller must have
+    /// authenticated the peer.
     pub fn serve(&self, stream: AnyStream, from: SocketAddr, carried: Carried) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let streams = &self.shared.streams;
@@ -211,10 +215,11 @@ impl Pool {
         })
     }
 
-    /// Tells the pool goodbye and waits until it knows. The sockets stay open until [`Pool::shutdown`].
+    /// Leaves the pool gracefully and waits for the announcement to propagate. The sockets stay
+    /// open until [`Pool::shutdown`].
     ///
     /// # Errors
-    /// The pool leaves already or is shut down.
+    /// Returns an error if the pool is already leaving or is shut down.
     pub fn leave(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             match self.state() {
@@ -249,7 +254,7 @@ impl Pool {
         })
     }
 
-    /// Closes the sockets without a word to the others, and ends when the record is written.
+    /// Closes the sockets without notifying other members, and waits until the snapshot is written.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let before = self.shared.state.send_replace(PoolState::Shutdown);
@@ -258,16 +263,16 @@ impl Pool {
             }
             let tasks = std::mem::take(&mut self.shared.tasks.lock().running);
             for task in tasks {
-                // The task of the listener ends by being stopped.
+                // The listener task is aborted, so a join error is expected.
                 let _ = task.await;
             }
         })
     }
 
-    /// Marks a failed member as left on purpose; with `prune` it is forgotten as well.
+    /// Marks a failed member as left. With `prune`, also removes it from the member list.
     ///
     /// # Errors
-    /// The news could not be broadcast in time.
+    /// Returns an error if the broadcast times out.
     pub fn force_leave<'a>(&'a self, name: &'a str, prune: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let name = name.to_owned();
@@ -276,10 +281,10 @@ impl Pool {
         })
     }
 
-    /// Announces other tags.
+    /// Replaces the local node's tags and broadcasts them.
     ///
     /// # Errors
-    /// They are longer than 512 bytes, or the news could not be broadcast in time.
+    /// Returns an error if the encoded tags exceed 512 bytes or the broadcast times out.
     pub fn set_tags(&self, tags: Tags) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let told = self.core(move |driver| driver.set_tags(tags)).await?.map_err(Error::new)?;
@@ -290,7 +295,7 @@ impl Pool {
     /// Announces the ID of this server's Raft cluster, and rejects members of other clusters in its datacenter from now on.
     ///
     /// # Errors
-    /// The pool is shut down.
+    /// Returns an error if the pool is shut down.
     pub fn set_cluster_id(&self, id: String) -> BoxFuture<'_, Result<()>> {
         Box::pin(self.core(move |driver| {
             driver.serf.set_cluster_id(&id);
@@ -298,10 +303,10 @@ impl Pool {
         }))
     }
 
-    /// Tells every member something.
+    /// Broadcasts a user event to all members.
     ///
     /// # Errors
-    /// It is too long (`spec/gossip.md` 4.4).
+    /// Returns an error if the event is too large (`spec/gossip.md` 4.4).
     pub fn user_event<'a>(&'a self, name: &'a str, payload: Bytes, coalesce: bool) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let name = name.to_owned();
@@ -309,15 +314,15 @@ impl Pool {
         })
     }
 
-    /// Asks every member, or those that the filters let through.
+    /// Sends a query to all members that match its filters.
     ///
     /// # Errors
-    /// The question is too long.
+    /// Returns an error if the query is too large.
     pub fn query(&self, request: QueryRequest) -> BoxFuture<'_, Result<QueryResponses>> {
         Box::pin(async move { self.core(move |driver| driver.query(request)).await?.map_err(Error::new) })
     }
 
-    /// Waits until a broadcast has been sent; the error says that it took too long.
+    /// Waits until a broadcast has been sent. Returns `error` on timeout.
     async fn wait_until_told(&self, told: Option<oneshot::Receiver<()>>, error: &str) -> Result<()> {
         let Some(told) = told else { return Ok(()) };
         match timeout(self.shared.config.broadcast_timeout, told).await {
@@ -326,44 +331,45 @@ impl Pool {
         }
     }
 
-    /// Runs something in the core's task.
+    /// Runs `job` on the driver task.
     async fn core<T: Send + 'static>(&self, job: impl FnOnce(&mut Driver) -> T + Send + 'static) -> Result<T> {
         self.shared.streams.link.run(job).await
     }
 
-    /// The keyring of this node, the primary key first; empty without encryption.
+    /// Returns the local keyring, primary key first. Empty if encryption is disabled.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         self.shared.keyring.as_ref().map(|keyring| keyring.keys()).unwrap_or_default()
     }
 
-    /// Position of this node in the latency space.
+    /// Returns the local node's network coordinate.
     pub fn coordinate(&self) -> Coordinate {
         self.coordinate_of(&self.shared.config.name).unwrap_or_default()
     }
 
-    /// Last known position of a member; this node stands at the origin until it has measured anything.
+    /// Returns a member's last known coordinate. The local node is at the origin until its first
+    /// measurement.
     pub fn coordinate_of(&self, node: &str) -> Option<Coordinate> {
         let config = &self.shared.config;
         let at_origin = || (node == config.name && !config.disable_coordinates).then(Coordinate::default);
         self.shared.positions.read().get(node).cloned().or_else(at_origin)
     }
 
-    /// Packets and streams are encrypted.
+    /// Returns whether gossip is encrypted.
     pub fn encrypted(&self) -> bool {
         self.shared.keyring.is_some()
     }
 
-    /// Where this node stands.
+    /// Returns the local node's lifecycle state.
     pub fn state(&self) -> PoolState {
         *self.shared.state.borrow()
     }
 
-    /// Tells when the state changes: a pool that loses a conflict about its name shuts down by itself.
+    /// Watches the lifecycle state. A pool shuts itself down if it loses a name conflict.
     pub fn watch_state(&self) -> watch::Receiver<PoolState> {
         self.shared.state.subscribe()
     }
 
-    /// The figures of `info` (`spec/http-api.md` 3.2).
+    /// Returns the statistics shown by `info` (`spec/http-api.md` 3.2).
     pub fn stats(&self) -> BTreeMap<String, String> {
         let members = self.members();
         let count = |status| members.iter().filter(|member| member.status == status).count().to_string();
@@ -379,7 +385,7 @@ impl Pool {
     }
 }
 
-/// What handles want of the core besides its own methods.
+/// Operations that [`Pool`] handles run on the driver task.
 impl Driver {
     fn begin_leave(&mut self) -> Option<oneshot::Receiver<()>> {
         self.shared.state.send_replace(PoolState::Leaving);

@@ -1,4 +1,4 @@
-//! Asking the pool (`spec/gossip.md` 4.5).
+//! Results of Serf queries and keyring operations (`spec/gossip.md` 4.5).
 
 use crate::serf::QueryReply;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tribune_types::secret::hidden;
 
-/// The answers to one query while they arrive.
+/// The stream of acks and responses to one query.
 #[derive(Debug)]
 pub struct QueryResponses {
     pub(super) replies: mpsc::Receiver<QueryReply>,
@@ -15,32 +15,32 @@ pub struct QueryResponses {
 }
 
 impl QueryResponses {
-    /// The next confirmation or answer; none after the deadline.
+    /// Returns the next ack or response, or `None` after the deadline.
     pub async fn next(&mut self) -> Option<QueryReply> {
         tokio::time::timeout_at(self.deadline, self.replies.recv()).await.ok().flatten()
     }
 
-    /// Members that were alive when the question was asked.
+    /// Returns the number of members that were alive when the query was sent.
     pub fn members(&self) -> usize {
         self.members
     }
 
-    /// When the query ends.
+    /// Returns the query's deadline.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 }
 
-/// What a keyring operation came to in the whole pool (`spec/gossip.md` 4.5, 6.7).
+/// The aggregated result of a keyring operation across the pool (`spec/gossip.md` 4.5, 6.7).
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq)]
 pub struct KeyReply {
     /// Messages by node; nodes without one are left out.
     pub messages: BTreeMap<String, String>,
-    /// Members that were asked.
+    /// Number of members queried.
     pub num_nodes: usize,
-    /// Members that answered.
+    /// Number of members that responded.
     pub num_responses: usize,
-    /// Members that refused.
+    /// Number of members that returned an error.
     pub num_errors: usize,
     /// Number of members that hold a key, by the key in base64.
     #[debug("{}", hidden(keys))]
@@ -48,6 +48,6 @@ pub struct KeyReply {
     /// Number of members whose primary key it is, by the key in base64.
     #[debug("{}", hidden(primary_keys))]
     pub primary_keys: BTreeMap<String, usize>,
-    /// Why the operation failed as a whole: not all members answered, or some refused.
+    /// Set if some members failed or did not respond.
     pub error: Option<String>,
 }

@@ -1,6 +1,6 @@
-//! The record of members and clocks that a pool finds at its next start (`spec/gossip.md` 4.7).
+//! The Serf snapshot: members and Lamport clocks persisted across restarts (`spec/gossip.md` 4.7).
 //!
-//! An append-only text file, one record per line, rewritten when it has grown too far.
+//! It is an append-only text file with one record per line, compacted when it grows too large.
 
 #![allow(clippy::disallowed_methods, reason = "a simulated server has no snapshot file")]
 
@@ -15,36 +15,36 @@ use std::time::{Duration, Instant};
 use tribune_telemetry::metrics;
 use tribune_types::error::os_text;
 
-/// Size up to which a file is never rewritten, bytes.
+/// Files up to this size in bytes are never compacted.
 const MIN_COMPACT_SIZE: u64 = 128 * 1024;
 /// Estimated size of a member's record, bytes.
 const BYTES_PER_NODE: u64 = 128;
-/// How many times its smallest form a file may be.
+/// The file is compacted when it exceeds its estimated minimum size by this factor.
 const COMPACT_FACTOR: u64 = 2;
-/// Time between tries to get out of an error by rewriting.
+/// Minimum time between attempts to recover from a write error by compacting.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
-/// Largest file that is read back, bytes; far beyond what rewriting leaves.
+/// Maximum number of bytes read at startup, far more than a compacted file needs.
 const MAX_FILE: u64 = 256 << 20;
 
-/// One thing to record.
+/// One line of the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// A member is alive.
     Alive(String, String),
-    /// A member is not.
+    /// A member left or failed.
     NotAlive(String),
     /// Member clock.
     Clock(u64),
-    /// Newest user event.
+    /// Lamport time of the latest user event.
     EventClock(u64),
-    /// Newest query.
+    /// Lamport time of the latest query.
     QueryClock(u64),
-    /// This node leaves.
+    /// The local node is leaving.
     Leave,
 }
 
 impl Record {
-    /// The records of an event.
+    /// Returns the records to append for an event.
     pub fn of(event: &Event) -> Vec<Record> {
         let gone = |members: &[_]| {
             members.iter().map(|member: &std::sync::Arc<Member>| Record::NotAlive(member.name.clone())).collect()
@@ -60,23 +60,24 @@ impl Record {
         }
     }
 
-    /// Recorded even after a leave.
+    /// Returns whether this record is still written after a leave.
     fn survives_leave(&self) -> bool {
         matches!(self, Record::Clock(_))
     }
 }
 
-/// Members and clocks as the file tells them.
+/// The members and clocks stored in a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// Address by name.
     pub alive: BTreeMap<String, String>,
-    /// Clocks.
+    /// The Lamport clocks.
     pub clocks: Clocks,
 }
 
 impl State {
-    /// Reads records; an incomplete last line is ignored, and those that mean nothing are returned.
+    /// Replays the records in `text`, ignoring an incomplete last line. Also returns the
+    /// unrecognized lines.
     pub fn replay(text: &str, rejoin_after_leave: bool) -> (State, Vec<String>) {
         let mut state = State::default();
         let mut strange = Vec::new();
@@ -118,7 +119,8 @@ impl State {
         true
     }
 
-    /// Takes a record in and appends its line; what is known already needs none.
+    /// Applies a record and appends its line to `lines`. Clock values that are not newer are
+    /// skipped.
     fn take(&mut self, record: &Record, lines: &mut String) {
         if let Record::Alive(name, _) | Record::NotAlive(name) = record
             && name.contains(['\n', '\r'])
@@ -141,23 +143,23 @@ impl State {
             Record::Leave => writeln!(lines, "leave"),
             Record::Clock(_) | Record::EventClock(_) | Record::QueryClock(_) => Ok(()),
         };
-        written.expect("a string takes everything");
+        written.expect("writing to a String cannot fail");
     }
 
-    /// The shortest file that says the same.
+    /// Returns the minimal file contents for this state.
     fn compact(&self) -> String {
         let mut text = String::new();
         for (name, address) in &self.alive {
-            writeln!(text, "alive: {name} {address}").expect("a string takes everything");
+            writeln!(text, "alive: {name} {address}").expect("writing to a String cannot fail");
         }
         let Clocks { member, event, query } = self.clocks;
         writeln!(text, "clock: {member}\nevent-clock: {event}\nquery-clock: {query}")
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         text
     }
 }
 
-/// The file of a running pool. Its methods touch the disk.
+/// An open snapshot file. Its methods do blocking I/O.
 #[derive(Debug)]
 pub struct Snapshot {
     path: PathBuf,
@@ -171,10 +173,10 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Opens the file, creates it when it is missing, and reads it back.
+    /// Opens or creates the file and replays it.
     ///
     /// # Errors
-    /// It cannot be opened or read.
+    /// Returns an error if the file cannot be opened or read.
     pub fn open(path: &Path, rejoin_after_leave: bool, log: Logger) -> io::Result<Snapshot> {
         if let Some(directory) = path.parent() {
             std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
@@ -186,7 +188,7 @@ impl Snapshot {
         for line in strange {
             log.warn(Layer::Serf, format_args!("Unrecognized snapshot line: {line}"));
         }
-        // A line that was cut short would swallow the next record.
+        // Remove an incomplete last line, which would corrupt the next record.
         let size = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end as u64 + 1);
         if size < bytes.len() as u64 {
             file.set_len(size)?;
@@ -195,13 +197,13 @@ impl Snapshot {
         Ok(Snapshot { path, file, size, state, rejoin_after_leave, leaving: false, last_recovery: None, log })
     }
 
-    /// What the file told.
+    /// Returns the current members and clocks.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Records what happened. An error of the disk is logged; the file is then rewritten from memory, now and then, until
-    /// that works.
+    /// Appends records. A write error is logged, and compaction from memory is retried periodically
+    /// until it succeeds.
     pub fn append(&mut self, records: &[Record]) {
         let started = Instant::now();
         let mut lines = String::new();
@@ -258,7 +260,7 @@ impl Snapshot {
         }
     }
 
-    /// Replaces the file by its shortest form.
+    /// Rewrites the file with only the current state.
     fn compact(&mut self) -> io::Result<()> {
         let started = Instant::now();
         let mut other = self.path.clone().into_os_string();

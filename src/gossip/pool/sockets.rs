@@ -1,17 +1,17 @@
-//! The two sockets of a pool: one port for packets and streams (`spec/gossip.md` 2.8, 2.9).
+//! Binds the pool's UDP and TCP sockets on the same port (`spec/gossip.md` 2.8, 2.9).
 
 use std::io;
 use std::net::SocketAddr;
 use tribune_env::net::{TcpListener, UdpSocket};
 use tribune_types::error::os_text;
 
-/// Tries to find a port that is free for both.
+/// Number of attempts to find a port that is free for both UDP and TCP.
 const TRIES: usize = 10;
 
 /// Opens both sockets on one port.
 ///
 /// # Errors
-/// The address or the port cannot be had.
+/// Returns an error if the address cannot be bound.
 pub(super) fn open(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), String> {
     let mut tries = if bind.port() == 0 { TRIES } else { 1 };
     loop {
@@ -36,10 +36,10 @@ fn open_once(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), S
     Ok((listener, packets, bound))
 }
 
-/// The address that others are told: what is left open in it comes from the bound one.
+/// Returns the advertise address, taking an unspecified IP or port from the bound address.
 ///
 /// # Errors
-/// Neither names a host.
+/// Returns an error if both IPs are unspecified.
 pub(super) fn advertised(advertise: SocketAddr, bound: SocketAddr) -> Result<SocketAddr, String> {
     let port = if advertise.port() == 0 { bound.port() } else { advertise.port() };
     let ip = if advertise.ip().is_unspecified() { bound.ip() } else { advertise.ip() };

@@ -1,4 +1,4 @@
-//! Putting a pool together: sockets, core, disk, and the members of the last life.
+//! Pool startup: opens the sockets and snapshot, spawns the tasks and rejoins known members.
 
 use super::detour::Carriers;
 use super::disk::Disk;
@@ -23,13 +23,13 @@ use tokio::time::{Instant, sleep, timeout};
 use tribune_env::spawn_blocking;
 use tribune_types::error::{Error, Result};
 
-/// Time between two rounds of looking for the members of the last life, in probes.
+/// Interval between rejoin rounds, in probe intervals.
 const REJOIN_PROBES: u32 = 30;
 
 /// How many recorded members are tried by a node that has already joined a pool.
 const REJOIN_ATTEMPTS_WHEN_JOINED: usize = 3;
 
-/// Work that may wait for the disk.
+/// Capacity of the disk task's queue.
 const MAX_JOBS: usize = 16384;
 
 pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
@@ -97,7 +97,7 @@ pub(super) async fn start(config: PoolConfig) -> Result<Pool> {
         lagging: false,
         listener: accepting.abort_handle(),
     };
-    // The own join is recorded, but it is news to nobody.
+    // Record the local node's join in the snapshot. There are no subscribers yet.
     driver.flush();
     let disk = Disk { jobs, snapshot, keyring, keyring_file, link, log };
     *shared.tasks.lock() =
@@ -153,8 +153,8 @@ fn swim_config(config: &PoolConfig, address: SocketAddr, keyring: Option<Arc<Key
     }
 }
 
-/// Tries the members of the last life in random order until one answers, again and again while this node is alone: all of them may
-/// be down at the same time.
+/// Tries to join the members in the snapshot in random order until one responds. Repeats while the
+/// local node is alone, because they may all be down at the same time.
 fn rejoin(shared: &Arc<Shared>, last: &State) {
     let own = shared.config.name.as_str();
     let mut known: Vec<String> = last
@@ -204,7 +204,7 @@ fn rejoin(shared: &Arc<Shared>, last: &State) {
     tokio::spawn(async move {
         tokio::select! {
             () = search => {}
-            // A pool that leaves looks for nobody.
+            // Stop rejoining once the pool is leaving.
             _ = state.wait_for(|state| *state != PoolState::Alive) => {}
         }
     });

@@ -1,4 +1,4 @@
-//! Streams of a pool: those that others open, and those that the core wants opened (`spec/gossip.md` 2.9).
+//! Incoming and outgoing TCP streams of a pool (`spec/gossip.md` 2.9).
 
 use super::detour::{AnyStream, Carried, Detour};
 use super::driver::Link;
@@ -18,20 +18,20 @@ use tribune_telemetry::limits;
 use tribune_types::address_slots::AddressSlots;
 use tribune_types::error::os_text;
 
-/// Accepted streams that are read or answered at the same time; pings besides the push/pulls.
+/// Maximum number of concurrent incoming streams, with headroom for pings beyond the push/pulls.
 const MAX_STREAMS: usize = 2 * MAX_PUSH_PULLS;
-/// Those of one source.
+/// Maximum number of concurrent incoming streams per source IP.
 const MAX_STREAMS_PER_SOURCE: usize = 64;
-/// Bytes that all accepted streams together may hold.
+/// Memory budget in bytes for all incoming streams together.
 const MAX_BYTES: usize = 256 << 20;
-/// Bytes that are read at a time.
+/// Read buffer size in bytes.
 const CHUNK: usize = 16 * 1024;
-/// Pause after an error of the listener, which comes from want of files or memory.
+/// Backoff after an accept error, which usually means that file descriptors or memory ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Time that the other side is given to take our last bytes.
+/// How long to wait for the peer to read the reply and close.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// What accepted streams share.
+/// Accepts and dials gossip streams.
 #[derive(Clone)]
 pub(super) struct Streams {
     pub link: Link,
@@ -43,7 +43,7 @@ pub(super) struct Streams {
     pub room: Arc<Room>,
 }
 
-/// Room for accepted streams.
+/// Concurrency and memory limits for incoming streams.
 pub(super) struct Room {
     streams: Arc<Semaphore>,
     exchanges: Semaphore,
@@ -63,7 +63,7 @@ impl Default for Room {
 }
 
 impl Streams {
-    /// Accepts streams for as long as it runs.
+    /// Runs the accept loop.
     pub async fn serve(self, listener: TcpListener) {
         loop {
             let (stream, from) = match listener.accept().await {
@@ -81,15 +81,16 @@ impl Streams {
         }
     }
 
-    /// Serves an accepted stream if there is room for it; `known` says that its sender has proven to belong to the pool.
+    /// Serves an incoming stream if the limits allow it. `authenticated` means that the sender has
+    /// proven that it belongs to the pool.
     pub async fn take(&self, stream: AnyStream, from: SocketAddr, known: bool) {
         let permit = Arc::clone(&self.room.streams).try_acquire_owned().ok();
         let Some(_place) = permit.zip(self.room.slots.take(from.ip(), MAX_STREAMS_PER_SOURCE)) else {
             limits::GOSSIP_STREAMS.exceeded();
-            return self.log.warn(Layer::Memberlist, format_args!("Too many streams, refusing from={from}"));
+            return self.log.warn(Layer::Memberlist, format_args!("Too many streams, rejecting from={from}"));
         };
         let mut held = Held { all: self.room.bytes.clone(), bytes: 0 };
-        // The stream is over either way, and the core has logged what was wrong with it.
+        // The SWIM layer has already logged any protocol error.
         if timeout(self.deadline, self.answer(stream, from, known, &mut held)).await.is_err() {
             limits::GOSSIP_STREAM_TIME.exceeded();
         }
@@ -124,7 +125,7 @@ impl Streams {
             }
         }
         if let Some(state) = answer.merge {
-            // The core logs a refusal; a pool that shuts down merges no more.
+            // The SWIM layer logs a rejection. Nothing is merged if the pool is shutting down.
             let _ = self.link.run(move |driver| driver.merge(from, *state)).await;
         }
         if answered {
@@ -132,7 +133,8 @@ impl Streams {
         }
     }
 
-    /// Opens a stream, and hands what comes of it to the core. The error is one to tell a user.
+    /// Opens a stream, runs the exchange and passes the result to the SWIM layer. The error is
+    /// suitable for users.
     pub async fn dial(&self, dial: Dial) -> Result<(), String> {
         let Dial { to, name, exchange, .. } = dial;
         let deadline = Instant::now() + self.deadline;
@@ -153,13 +155,14 @@ impl Streams {
         self.link.run(move |driver| driver.stream_reply(to, &exchange, reply)).await.map_err(|error| error.text)?
     }
 
-    /// The machine at this address is there and refuses connections: no member listens.
+    /// Returns whether the host at `at` refuses connections, which proves that no member listens
+    /// there.
     pub async fn is_vacant(&self, at: SocketAddr) -> bool {
         let connected = timeout(self.deadline, self.connect(at)).await;
         matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
-    /// Connects to a member, whichever way leads there.
+    /// Connects to a member, directly or through the gateway transport.
     async fn reach(&self, to: SocketAddr, name: Option<&str>) -> Result<AnyStream, String> {
         if let (Some(detour), Some(name)) = (&self.detour, name)
             && detour.leads_to(name)
@@ -172,7 +175,7 @@ impl Streams {
         }
     }
 
-    /// Connects from the address that the pool is bound to, which is the one that others allow.
+    /// Connects from the pool's bind address, which is the source address that peers allow.
     async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
         let from = self.bound.ip();
         let usable =
@@ -213,7 +216,7 @@ enum Broken {
     Stream(String),
 }
 
-/// What an accepted stream holds of the bytes of all of them; given back when dropped.
+/// An incoming stream's share of the memory budget, released on drop.
 struct Held {
     all: Arc<AtomicUsize>,
     bytes: usize,
@@ -224,7 +227,7 @@ impl Held {
         self.bytes += more;
         if self.all.fetch_add(more, Relaxed) + more > MAX_BYTES {
             limits::GOSSIP_STREAM_BYTES.exceeded();
-            return Err(Broken::Stream("too many bytes in all streams together".into()));
+            return Err(Broken::Stream("memory budget for incoming streams exceeded".into()));
         }
         Ok(())
     }
@@ -236,7 +239,7 @@ impl Drop for Held {
     }
 }
 
-/// Reads one message. A stream that we opened holds as much as it may; one that was accepted also counts among all others.
+/// Reads one message. Incoming streams also count against the shared memory budget.
 async fn read(
     stream: &mut AnyStream,
     layers: &Layers,
@@ -254,7 +257,7 @@ async fn read(
         }
         if let Some(message) = reader.read(&chunk[..len]).map_err(Broken::Message)? {
             if let (Some(held), StreamMessage::PushPull(state)) = (accepted, &message) {
-                // what was packed holds more than what came
+                // A compressed message takes more memory than the bytes received.
                 held.hold((state.rows_len() + state.user.len()).saturating_sub(held.bytes))?;
             }
             return Ok(message);
@@ -267,7 +270,8 @@ async fn write_last(stream: &mut AnyStream, bytes: &[u8]) -> io::Result<()> {
     stream.shutdown().await
 }
 
-/// Waits a little for the other side to close: closing first, with bytes of it unread, would take back what was written.
+/// Waits briefly for the peer to close. Closing with unread input would reset the connection and
+/// discard the reply.
 async fn linger(stream: &mut AnyStream) {
     let end = Instant::now() + LINGER;
     let mut rest = [0; 1024];

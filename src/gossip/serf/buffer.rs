@@ -1,19 +1,20 @@
-//! Rings that tell new events and queries from those already seen (`spec/gossip.md` 4.4, 4.5).
+//! Ring buffers that deduplicate user events and queries (`spec/gossip.md` 4.4, 4.5).
 
 use super::message::{EventRing, EventSlot, SlotEvent};
 use std::sync::Arc;
 use tribune_telemetry::limits;
 
-/// Lamport times that a ring remembers.
+/// Number of Lamport times that a buffer covers.
 pub const SIZE: usize = 512;
 
-/// Most entries of one Lamport time. Honest nodes reach it only with as many senders that know nothing of each other.
+/// Maximum entries per Lamport time. Well-behaved nodes only reach it with that many concurrent
+/// senders.
 const MAX_PER_SLOT: usize = 1024;
 
-/// Bytes of all entries of a ring. Honest events have some hundred.
+/// Maximum total size of a buffer's entries in bytes. A typical event has a few hundred.
 const MAX_BYTES: usize = 32 << 20;
 
-/// What every ring knows about time: where it starts, and how far back it reaches.
+/// The range of Lamport times that a buffer accepts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Window {
     /// Older times are ignored.
@@ -30,19 +31,19 @@ impl Window {
 /// User events by Lamport time.
 #[derive(Clone, Debug, Default)]
 pub struct EventBuffer {
-    /// Times that are looked at.
+    /// The accepted Lamport times.
     pub window: Window,
     slots: Vec<Option<Arc<EventSlot>>>,
     bytes: usize,
 }
 
 impl EventBuffer {
-    /// An empty ring that ignores what is older.
+    /// Creates an empty buffer that ignores events older than `min_time`.
     pub fn starting_at(min_time: u64) -> Self {
         EventBuffer { window: Window { min_time }, slots: Vec::new(), bytes: 0 }
     }
 
-    /// Remembers an event; false when it is known or too old, or when there are too many.
+    /// Records an event. Returns `false` if it is a duplicate, too old, or the buffer is full.
     pub fn insert(&mut self, clock: u64, ltime: u64, event: SlotEvent) -> bool {
         let Some(place) = self.window.place(clock, ltime) else { return false };
         if self.slots.is_empty() {
@@ -69,7 +70,7 @@ impl EventBuffer {
         true
     }
 
-    /// The ring as a push/pull carries it.
+    /// Returns the buffer in its push/pull representation.
     pub fn ring(&self) -> EventRing {
         let filled =
             self.slots.iter().enumerate().filter_map(|(place, slot)| Some((place, Arc::clone(slot.as_ref()?))));
@@ -77,7 +78,7 @@ impl EventBuffer {
     }
 }
 
-/// Numbers of queries by Lamport time.
+/// Query IDs by Lamport time.
 #[derive(Clone, Debug, Default)]
 pub struct QueryBuffer {
     window: Window,
@@ -85,12 +86,12 @@ pub struct QueryBuffer {
 }
 
 impl QueryBuffer {
-    /// An empty ring that ignores what is older.
+    /// Creates an empty buffer that ignores queries older than `min_time`.
     pub fn starting_at(min_time: u64) -> Self {
         QueryBuffer { window: Window { min_time }, slots: Vec::new() }
     }
 
-    /// Remembers a query; false when it is known or too old.
+    /// Records a query. Returns `false` if it is a duplicate or too old.
     pub fn insert(&mut self, clock: u64, ltime: u64, id: u32) -> bool {
         let Some(place) = self.window.place(clock, ltime) else { return false };
         if self.slots.is_empty() {
@@ -126,7 +127,7 @@ mod tests {
             (2, 1, "deploy", false),
             (2, 1, "restart", true),
             (3, 2, "deploy", true),
-            (514, 513, "deploy", true), // takes the place of time 1
+            (514, 513, "deploy", true), // replaces time 1
             (514, 1, "deploy", false),  // too old by now
             (514, 2, "deploy", false),
             (514, 2, "restart", true),

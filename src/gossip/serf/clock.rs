@@ -1,28 +1,29 @@
 //! Lamport clocks (`spec/gossip.md` 4.2).
 
-/// Orders what happens in a pool without a common clock.
+/// A logical clock that orders messages across the pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LamportClock(u64);
 
 impl LamportClock {
-    /// A clock after its first tick.
+    /// Returns a clock at time 1.
     pub fn started() -> Self {
         LamportClock(1)
     }
 
-    /// The current time.
+    /// Returns the current time.
     pub fn time(&self) -> u64 {
         self.0
     }
 
-    /// Moves on by one and returns the time before it, which is the one to send.
+    /// Increments the clock and returns the previous time, which is the one to send.
     pub fn take(&mut self) -> u64 {
         let time = self.0;
         self.0 = time.saturating_add(1);
         time
     }
 
-    /// Catches up with a time seen elsewhere. The last representable time stays the last one: a liar cannot turn the clock back.
+    /// Advances the clock past a time seen in a message. Saturates, so that a malicious peer cannot
+    /// wrap the clock around.
     pub fn witness(&mut self, seen: u64) {
         if seen >= self.0 {
             self.0 = seen.saturating_add(1);

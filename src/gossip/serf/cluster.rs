@@ -30,13 +30,13 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a conflict is reported after it was last seen.
 const CONFLICT_TTL: Duration = Duration::from_secs(300);
 
-/// What an operator should do when two clusters meet.
+/// Instructions for the operator when two clusters meet.
 pub const CLUSTER_CONFLICT_REMEDY: &str = "correct the join addresses, and run force-leave -prune for agents that moved to \
     the other cluster. If a wiped server with bootstrap = true formed the second cluster, stop it, remove bootstrap from its \
     configuration, empty its data directory and start it again. See \"Two clusters with the same datacenter name\" in \
     docs/operations.md";
 
-/// What this node knows about cluster IDs.
+/// The cluster IDs known to this node.
 #[derive(Debug, Default)]
 pub(super) struct Clusters {
     /// The ID from this server's Raft state, which gossip cannot change.

@@ -1,4 +1,5 @@
-//! The Serf layer as the layer above SWIM: what it is told, and what it gives to be sent (`spec/gossip.md` 2.8, 4).
+//! Implements the SWIM [`Delegate`] for Serf: handles notifications and supplies broadcasts
+//! (`spec/gossip.md` 2.8, 4).
 
 use super::message::{self, MAX_MESSAGE, MessageKind, QueryResponse, RelayHeader};
 use super::{Layer, Output, Serf, identity, members};
@@ -11,7 +12,7 @@ use std::time::Duration;
 use tribune_telemetry::limits;
 
 impl Serf {
-    /// Decodes a message; one that cannot be read is dropped with a line in the log.
+    /// Decodes a message. Logs an error and returns `None` if it is malformed.
     fn read<'a, T: Deserialize<'a>>(&self, what: &str, body: &'a [u8]) -> Option<T> {
         message::decode(body)
             .inspect_err(|error| {
@@ -20,7 +21,7 @@ impl Serf {
             .ok()
     }
 
-    /// Sends on what a member asked us to pass to another.
+    /// Forwards a relay message to its destination.
     fn pass_on(&mut self, body: &[u8]) {
         let Ok((header, len)) = tribune_types::msgpack::from_prefix::<RelayHeader>(body) else {
             self.settings.log.error(Layer::Serf, format_args!("Error decoding relay header"));
@@ -38,7 +39,7 @@ impl Serf {
     }
 }
 
-/// Bytes that may wait in one queue.
+/// Maximum size of one broadcast queue in bytes.
 const MAX_QUEUE_BYTES: usize = 32 << 20;
 
 impl Delegate for Serf {
@@ -91,7 +92,7 @@ impl Delegate for Serf {
         if again {
             queue.queue(None, Bytes::copy_from_slice(message));
             if queue.len() > 2 * depth || queue.bytes() > MAX_QUEUE_BYTES {
-                // a flood does not wait for the next look at the queues
+                // Prune now, because a flood could exhaust memory before the next periodic check.
                 limits::GOSSIP_QUEUE.exceeded();
                 queue.prune(depth, MAX_QUEUE_BYTES / 2);
             }

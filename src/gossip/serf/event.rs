@@ -1,4 +1,4 @@
-//! What a pool tells its listeners (`spec/gossip.md` 4.3-4.5).
+//! Events that a pool delivers to its subscribers (`spec/gossip.md` 4.3-4.5).
 
 use super::member::Member;
 use bytes::Bytes;
@@ -8,27 +8,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_types::error::{Error, Result};
 
-/// One thing that happened in the pool.
+/// A membership change, user event or query.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// Members are alive that were not before.
+    /// Members joined or came back.
     Join(Vec<Arc<Member>>),
-    /// Members left on purpose.
+    /// Members left gracefully.
     Leave(Vec<Arc<Member>>),
-    /// Members stopped answering.
+    /// Members stopped responding.
     Failed(Vec<Arc<Member>>),
     /// Members changed address, versions or tags.
     Update(Vec<Arc<Member>>),
-    /// Members are forgotten.
+    /// Members were removed from the member list.
     Reap(Vec<Arc<Member>>),
     /// A user event.
     User(UserEvent),
-    /// A question to answer.
+    /// A query that this node may respond to.
     Query(IncomingQuery),
 }
 
 impl Event {
-    /// The members of a member event.
+    /// Returns the affected members. Empty for user events and queries.
     pub fn members(&self) -> &[Arc<Member>] {
         match self {
             Event::Join(members)
@@ -41,47 +41,48 @@ impl Event {
     }
 }
 
-/// A user event as it was delivered.
+/// A received user event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserEvent {
     /// Lamport time.
     pub ltime: u64,
-    /// Name.
+    /// Event name.
     pub name: String,
-    /// Payload.
+    /// Opaque event payload.
     pub payload: Bytes,
-    /// Listeners may keep only the newest event of this name.
+    /// Whether subscribers may keep only the latest event with this name.
     pub coalesce: bool,
 }
 
-/// Takes one answer to a query; the error is the reason why it was not sent.
+/// Callback that sends the response to a query.
 pub(crate) type Answer = dyn Fn(Bytes) -> Result<()> + Send + Sync;
 
-/// A query that waits for an answer of this node.
+/// A received query that this node can respond to.
 #[derive(Clone)]
 pub struct IncomingQuery {
     /// Lamport time.
     pub ltime: u64,
-    /// Number that tells apart queries of the same Lamport time.
+    /// Distinguishes queries with the same Lamport time.
     pub id: u32,
-    /// Name.
+    /// Query name.
     pub name: String,
-    /// Payload.
+    /// Opaque query payload.
     pub payload: Bytes,
-    /// Node that asks.
+    /// Name of the node that sent the query.
     pub source: String,
-    /// Where the answer goes.
+    /// Address to send the response to.
     pub source_address: SocketAddr,
-    /// Time left for an answer when the query arrived.
+    /// Time left to respond when the query arrived.
     pub timeout: Duration,
     pub(crate) answer: Arc<Answer>,
 }
 
 impl IncomingQuery {
-    /// Sends the one answer of this node.
+    /// Sends this node's response.
     ///
     /// # Errors
-    /// The query was answered before, its deadline is past, or the answer is too long (`spec/gossip.md` 4.5).
+    /// Returns an error if a response was already sent, the deadline has passed, or the response is
+    /// too large (`spec/gossip.md` 4.5).
     pub fn respond(&self, payload: impl Into<Bytes>) -> Result<(), Error> {
         (self.answer)(payload.into())
     }

@@ -1,4 +1,4 @@
-//! Who has to answer a query (`spec/gossip.md` 4.1).
+//! Query filters, which select the nodes that respond (`spec/gossip.md` 4.1).
 
 use super::member::Tags;
 use super::message;
@@ -13,7 +13,7 @@ const NODES: u8 = 0;
 /// Filter by a tag.
 const TAG: u8 = 1;
 
-/// Memory that the regular expression of a stranger may take, bytes.
+/// Memory limit in bytes for compiling an untrusted regular expression.
 const REGEX_SIZE: usize = 1 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ struct TagFilter {
     expr: String,
 }
 
-/// Encodes filters; none when everybody is asked.
+/// Encodes the filters. Returns `None` if there are none.
 pub fn encode(nodes: &[String], tags: &BTreeMap<String, String>) -> Option<Vec<Bytes>> {
     let mut filters = Vec::new();
     if !nodes.is_empty() {
@@ -41,7 +41,7 @@ fn with_kind<T: Serialize + ?Sized>(kind: u8, filter: &T) -> Bytes {
     out.into()
 }
 
-/// All filters let a node of this name and these tags through; the error says why a filter cannot be understood.
+/// Returns whether a node's name and tags match all filters, or an error if a filter is malformed.
 pub fn matches(filters: &[Bytes], name: &str, tags: &Tags) -> Result<bool, String> {
     for filter in filters {
         if !matches_one(filter, name, tags)? {

@@ -1,30 +1,32 @@
-//! Who a member is, wherever it is and whatever its name (`spec/gossip.md` 6.4): one id belongs to one living member. A machine
-//! that was copied with its data directory brings the id of another one along; the newcomer is refused, the others stay.
+//! Node ID conflict detection (`spec/gossip.md` 6.4). Each ID belongs to one live member. A machine
+//! cloned with its data directory has a duplicate ID; the new node is rejected and existing members
+//! stay.
 
 use super::{Layer, Member, MemberStatus, Serf, members};
 use crate::swim::Node;
 use std::collections::HashMap;
 
-/// Tag in which a member tells who it is (`spec/gossip.md` 6.2).
+/// Tag that holds the node ID (`spec/gossip.md` 6.2).
 const ID_TAG: &str = "id";
-/// Tag of its datacenter: ids are those of one.
+/// Tag that holds the datacenter. Node IDs are unique per datacenter.
 const DATACENTER_TAG: &str = "dc";
 
-/// What to do about it.
+/// Hint appended to conflict errors.
 const ADVICE: &str = "a copied data directory needs an id of its own: remove the file node-id from the copy";
 
-/// Datacenter and id that a member announces, if it has an id.
+/// Returns the member's datacenter and node ID, if it has an ID.
 fn identity(member: &Member) -> Option<(&str, &str)> {
     Some((member.tag(DATACENTER_TAG), member.tag(ID_TAG))).filter(|(_, id)| !id.is_empty())
 }
 
-/// Two nodes announce the same id.
+/// Returns whether two nodes announce the same node ID.
 pub(super) fn is_same(one: &Node, other: &Node) -> bool {
     let (one, other) = (members::candidate(one), members::candidate(other));
     identity(&one).is_some() && identity(&one) == identity(&other)
 }
 
-/// Two members with one id are the same agent: one that was renamed answers where it did before.
+/// Returns whether two members with the same ID are the same agent. A renamed agent keeps its
+/// address.
 fn is_renamed(one: &Member, other: &Member) -> bool {
     one.name.eq_ignore_ascii_case(&other.name) || one.socket() == other.socket()
 }
@@ -34,15 +36,16 @@ fn conflict(member: &Member, with: &str) -> String {
 }
 
 impl Serf {
-    /// Refuses a member that announces the id of this node.
+    /// Rejects a member that announces the local node's ID.
     pub(super) fn refuse_own_id(&self, member: &Member) -> Result<(), String> {
         let Some(own) = self.member(&self.settings.name) else { return Ok(()) };
         let copy = identity(own).is_some() && identity(own) == identity(member) && !is_renamed(own, member);
         if copy { Err(conflict(member, "this agent's ID")) } else { Ok(()) }
     }
 
-    /// Refuses an exchange that joins when it brings a single newcomer that has the id of a living member. Two others with one id
-    /// are no reason to refuse everybody else.
+    /// Rejects a joining push/pull from a single new node whose ID belongs to a live member. In a
+    /// larger member list a duplicate ID is only logged, so that the other members can still be
+    /// merged.
     pub(super) fn refuse_copies(&self, candidates: &[Member]) -> Result<(), String> {
         let gone = |member: &&Member| matches!(member.status, MemberStatus::Left | MemberStatus::Failed);
         let living: Vec<&Member> = candidates.iter().filter(|member| !gone(member)).collect();

@@ -1,4 +1,4 @@
-//! Key operations that the pool carries out together: what a node does with its own ring, and how it answers
+//! Keyring queries: applies a pool-wide key operation to the local keyring and builds the response
 //! (`spec/gossip.md` 4.5).
 
 use super::message::{self, KeyRequest, KeyResponse, MessageKind};
@@ -7,21 +7,22 @@ use crate::keyring::Keyring;
 use bytes::Bytes;
 use std::path::Path;
 
-/// What to do with the keyring of a node.
+/// An operation on a node's keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyOperation {
     /// Add this key.
     Install(Bytes),
     /// Make this key the primary one.
     Use(Bytes),
-    /// Take this key away.
+    /// Remove this key.
     Remove(Bytes),
-    /// Tell all keys.
+    /// List all keys.
     List,
 }
 
 impl KeyOperation {
-    /// The operation of an internal query, without the prefix of its name; none for other queries.
+    /// Parses an internal query, given its name without the prefix. Returns `None` if it is not a
+    /// key operation.
     pub fn parse(name: &str, payload: &[u8]) -> Option<KeyOperation> {
         let key = || {
             let body = payload.split_first().map_or(&[][..], |(_, body)| body);
@@ -36,7 +37,7 @@ impl KeyOperation {
         })
     }
 
-    /// Name of its query, without the prefix.
+    /// Returns the query name without the internal prefix.
     pub fn name(&self) -> &'static str {
         match self {
             KeyOperation::Install(_) => "install-key",
@@ -46,7 +47,7 @@ impl KeyOperation {
         }
     }
 
-    /// Name and payload of the query that asks the pool for it.
+    /// Returns the name and payload of the query for this operation.
     pub fn query(&self) -> (String, Bytes) {
         let key = match self {
             KeyOperation::Install(key) | KeyOperation::Use(key) | KeyOperation::Remove(key) => key.clone(),
@@ -56,7 +57,7 @@ impl KeyOperation {
         (format!("{INTERNAL_PREFIX}{}", self.name()), payload)
     }
 
-    /// Carries it out and saves the ring when it changed. Touches the disk.
+    /// Applies the operation and saves the keyring if it changed. Does blocking I/O.
     pub fn apply(&self, keyring: Option<&Keyring>, file: Option<&Path>) -> KeyResponse {
         let failed = |message: String| KeyResponse { message, ..KeyResponse::default() };
         let Some(keyring) = keyring else {
@@ -83,10 +84,10 @@ impl KeyOperation {
     }
 }
 
-/// The answer as it is sent; a list of keys that is too long loses its end.
+/// Encodes a key response, truncating the key list until it fits the size limit.
 ///
 /// # Errors
-/// It is too long even so.
+/// Returns an error if the response is too large even without keys.
 pub fn encode_response(query: &Answering, mut response: KeyResponse) -> Result<Bytes, String> {
     let total = response.keys.as_ref().map_or(0, Vec::len);
     loop {

@@ -1,8 +1,9 @@
-//! Log lines under the name of the pool they belong to.
+//! Logging under the pool's logger name.
 
 use std::fmt;
 
-/// The pool that speaks in the log; its two layers are `agent.<role>.serf.<net>` and `agent.<role>.memberlist.<net>`.
+/// Identifies a pool in the log. Its layers log as `agent.<role>.serf.<net>` and
+/// `agent.<role>.memberlist.<net>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Logger {
     /// LAN pool of a server.
@@ -13,7 +14,7 @@ pub enum Logger {
     ClientLan,
 }
 
-/// Half of the gossip stack, as the log tells them apart.
+/// The gossip layer that a log line comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layer {
     /// Members, events, queries.
@@ -47,18 +48,18 @@ macro_rules! levels {
 }
 
 levels! {
-    /// For those who look for a fault.
+    /// Logs at debug level.
     debug
-    /// What an operator wants to know.
+    /// Logs at info level.
     info
-    /// What an operator should look at.
+    /// Logs at warning level.
     warn
-    /// What does not work.
+    /// Logs at error level.
     error
 }
 
 impl Logger {
-    /// Says what the failure detector wants said; its text brings the layer's name along.
+    /// Logs a message from the SWIM layer, which may already have the `memberlist: ` prefix.
     pub fn say(self, level: tracing::Level, text: &str) {
         let text = text.strip_prefix("memberlist: ").unwrap_or(text);
         let text = format_args!("{text}");

@@ -1,4 +1,4 @@
-//! A member as the Serf layer knows it (`spec/gossip.md` 4.1, 6.9).
+//! Serf members and their status (`spec/gossip.md` 4.1, 6.9).
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -8,27 +8,27 @@ use std::sync::Arc;
 /// Tags of a member.
 pub type Tags = BTreeMap<String, String>;
 
-/// What is known of a member's life; the numbers are those of the API.
+/// Status of a member. The numeric values are those of the HTTP API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum MemberStatus {
-    /// Nothing.
+    /// Unknown.
     #[default]
     None,
     /// Reachable.
     Alive,
-    /// Told that it is about to leave.
+    /// Announced that it is leaving.
     Leaving,
-    /// Left on purpose.
+    /// Left gracefully.
     Left,
-    /// Not reachable, and never said goodbye.
+    /// Unreachable, without having announced a leave.
     Failed,
 }
 
 impl MemberStatus {
     const ALL: [MemberStatus; 5] = [Self::None, Self::Alive, Self::Leaving, Self::Left, Self::Failed];
 
-    /// The word that commands print.
+    /// Returns the status as printed by the CLI.
     pub const fn as_str(self) -> &'static str {
         match self {
             MemberStatus::None => "none",
@@ -39,7 +39,7 @@ impl MemberStatus {
         }
     }
 
-    /// Present, though perhaps on its way out.
+    /// Returns whether the member is alive or leaving.
     pub const fn is_here(self) -> bool {
         matches!(self, MemberStatus::Alive | MemberStatus::Leaving)
     }
@@ -67,26 +67,27 @@ pub struct Member {
     pub address: IpAddr,
     /// Gossip port it advertises.
     pub port: u16,
-    /// What it announces about itself.
+    /// Tags it advertises.
     pub tags: Arc<Tags>,
-    /// Status.
+    /// Current status.
     pub status: MemberStatus,
-    /// Versions: gossip min, max, spoken, then delegate min, max, spoken (`spec/gossip.md` 2.2).
+    /// Protocol versions: memberlist min, max and current, then delegate min, max and current
+    /// (`spec/gossip.md` 2.2).
     pub protocol: [u8; 6],
 }
 
 impl Member {
-    /// Value of a tag, `""` when it is missing.
+    /// Returns the value of a tag, or `""` if it is missing.
     pub fn tag(&self, name: &str) -> &str {
         self.tags.get(name).map_or("", String::as_str)
     }
 
-    /// Gossip address.
+    /// Returns the gossip address.
     pub fn socket(&self) -> SocketAddr {
         SocketAddr::new(self.address, self.port)
     }
 
-    /// Reachable and not on its way out.
+    /// Returns whether the member is reachable and not leaving.
     pub fn is_alive(&self) -> bool {
         self.status == MemberStatus::Alive
     }

@@ -1,4 +1,5 @@
-//! Members: what the failure detector says, what they say themselves, and when they are forgotten (`spec/gossip.md` 4.3, 4.6).
+//! Serf membership: combines SWIM notifications with join and leave intents, and reaps departed
+//! members (`spec/gossip.md` 4.3, 4.6).
 
 use super::member::{Member, MemberStatus};
 use super::message::{self, JoinIntent, LeaveIntent, MessageKind};
@@ -9,19 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_types::duration::GoDuration;
 
-/// Most intents of unknown nodes that are kept; a stranger can invent names.
+/// Maximum number of buffered intents for unknown nodes, since an untrusted peer can invent names.
 const MAX_INTENTS: usize = 16384;
 
-/// Tag in which a member tells for how long it wants to be remembered.
+/// Tag in which a member overrides its reconnect timeout.
 const RECONNECT_TAG: &str = "rc_tm";
 
-/// What is known of a member besides what everybody sees.
+/// A member and its internal bookkeeping.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     pub member: Arc<Member>,
-    /// Lamport time of the last intent that was believed.
+    /// Lamport time of the last accepted intent.
     pub status_ltime: u64,
-    /// When it left or failed.
+    /// When the member left or failed.
     left_at: Option<Time>,
 }
 
@@ -33,7 +34,7 @@ pub(super) struct Intent {
     at: Time,
 }
 
-/// The member that a node of the failure detector stands for.
+/// Converts a SWIM node to a member.
 pub(super) fn member_of(node: &Node, status: MemberStatus) -> Member {
     Member {
         name: node.name.to_string(),
@@ -45,7 +46,8 @@ pub(super) fn member_of(node: &Node, status: MemberStatus) -> Member {
     }
 }
 
-/// The member that a merge check is asked about: only whether it is gone is known.
+/// Converts a SWIM node to a member for a merge check. Its status only shows whether it left or
+/// failed.
 pub(super) fn candidate(node: &Node) -> Member {
     let status = match node.state {
         State::Left => MemberStatus::Left,
@@ -93,8 +95,9 @@ impl Serf {
         let Some(record) = self.members.get_mut(&*node.name) else { return };
         let status = match record.member.status {
             MemberStatus::Leaving => MemberStatus::Left,
-            // It announced its own end, which only a leave does: its intent was lost on the way, as may happen when those that should
-            // have told it on left at the same time. (Serf calls this a failure until an intent arrives.)
+            // The node declared itself dead, which only happens on a leave. Its intent was lost,
+            // for example because the nodes that would have relayed it left at the same time. (Serf
+            // treats this as a failure until an intent arrives.)
             MemberStatus::Alive if node.state == State::Left => MemberStatus::Left,
             MemberStatus::Alive => MemberStatus::Failed,
             other => {
@@ -127,7 +130,8 @@ impl Serf {
         self.event(Event::Update(vec![member]));
     }
 
-    /// A node says that it leaves, or another says so of it; true when others have to hear it.
+    /// Handles a leave intent, from the node itself or from a force-leave. Returns whether to
+    /// rebroadcast it.
     pub(super) fn leave_intent(&mut self, now: Time, intent: &LeaveIntent) -> bool {
         self.member_clock.witness(intent.ltime);
         let Some(record) = self.members.get_mut(&intent.node) else {
@@ -163,7 +167,7 @@ impl Serf {
         true
     }
 
-    /// A node says that it stays; true when others have to hear it.
+    /// Handles a join intent. Returns whether to rebroadcast it.
     pub(super) fn join_intent(&mut self, now: Time, intent: &JoinIntent) -> bool {
         self.member_clock.witness(intent.ltime);
         let Some(record) = self.members.get_mut(&intent.node) else {
@@ -190,22 +194,23 @@ impl Serf {
         newer
     }
 
-    /// Tells the pool that this node is here to stay.
+    /// Broadcasts a join intent for the local node.
     pub fn announce_join(&mut self, now: Time) {
         let intent = JoinIntent { ltime: self.member_clock.time(), node: self.settings.name.clone() };
         self.join_intent(now, &intent);
         self.intent_queue.queue(None, message::encode(MessageKind::Join, &intent));
     }
 
-    /// Begins to leave the pool. The ticket tells when the pool was told; none when there is nobody to tell.
+    /// Broadcasts a leave intent for the local node. Returns a ticket that tracks the broadcast, or
+    /// `None` if there are no peers.
     pub fn begin_leave(&mut self, now: Time) -> Option<Ticket> {
         self.stage = Stage::Leaving;
         let node = self.settings.name.clone();
         self.broadcast_leave(now, node, false)
     }
 
-    /// Tells the pool that another node left, and is to be forgotten at once with `prune`. The ticket is as in
-    /// [`Serf::begin_leave`].
+    /// Broadcasts a leave intent for another node. With `prune`, the node is also reaped
+    /// immediately. Returns a ticket like [`Serf::begin_leave`].
     pub fn force_leave(&mut self, now: Time, node: String, prune: bool) -> Option<Ticket> {
         self.broadcast_leave(now, node, prune)
     }
@@ -220,7 +225,7 @@ impl Serf {
         Some(self.ticket(broadcast))
     }
 
-    /// Forgets a member, or lets it finish its leave before.
+    /// Reaps a member, after a delay if it is still leaving.
     fn prune(&mut self, now: Time, name: &str) {
         let leaving = self.members.get(name).is_some_and(|record| record.member.status == MemberStatus::Leaving);
         if leaving {
@@ -256,7 +261,7 @@ impl Serf {
         self.event(Event::Reap(vec![record.member]));
     }
 
-    /// Forgets who has been gone for too long, and intents of nodes that never came.
+    /// Removes members that have been gone for too long, and expired intents of unknown nodes.
     pub(super) fn reap(&mut self, now: Time) {
         let settings = &self.settings;
         let expired = |record: &&Record| {
@@ -276,7 +281,8 @@ impl Serf {
         self.intents.retain(|_, intent| now.saturating_sub(intent.at) <= timeout);
     }
 
-    /// Tries one failed member; the more of the pool have failed, the likelier.
+    /// Tries to reconnect to a random failed member, with a probability that grows with the share
+    /// of failed members.
     pub(super) fn reconnect(&mut self) {
         let with = |status| self.members().filter(move |member| member.status == status);
         let failed: Vec<Arc<Member>> = with(MemberStatus::Failed).cloned().collect();
@@ -303,7 +309,7 @@ impl Record {
     }
 }
 
-/// The time for which a member wants to be remembered.
+/// Returns the reconnect timeout that a member advertises, if any.
 fn wanted_timeout(member: &Member) -> Option<Duration> {
     let wanted: GoDuration = member.tags.get(RECONNECT_TAG)?.parse().ok()?;
     (wanted.0 > 0).then(|| wanted.to_std())

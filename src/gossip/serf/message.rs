@@ -1,7 +1,7 @@
-//! Messages of the Serf layer as bytes (`spec/gossip.md` 4.1).
+//! Wire format of Serf messages (`spec/gossip.md` 4.1).
 //!
-//! Each is a type byte and a map. The bytes come from outside: their length is bounded before they are decoded, and the
-//! lists of a push/pull while they are.
+//! Each message is a type byte followed by a MessagePack map. The input is untrusted, so its length
+//! is checked before decoding, and the lists in a push/pull are bounded during decoding.
 
 use super::member::{Member, MemberStatus, Tags};
 use bytes::Bytes;
@@ -42,39 +42,40 @@ pub enum MessageKind {
     Relay = 9,
 }
 
-/// Longest message outside a push/pull, bytes. Events end at 9 KiB and queries at 1 KiB; a whole packet is the outer bound.
+/// Maximum size in bytes of a message other than a push/pull. It equals the packet limit; events
+/// are limited to 9 KiB and queries to 1 KiB.
 pub const MAX_MESSAGE: usize = 65536;
 
-/// Most names and times in a push/pull: as many as its nodes may be.
+/// Maximum number of names or status times in a push/pull, equal to its node limit.
 const MAX_NODES: usize = 1 << 20;
 
-/// Most slots with events in a push/pull; the rings of all known nodes have 512.
+/// Maximum number of filled event slots in a push/pull. Known implementations use 512 slots.
 const MAX_EVENT_SLOTS: usize = 4096;
 
-/// The Lamport time of a query and its number tell queries apart.
+/// Identifies a query by its Lamport time and ID.
 pub type QueryKey = (u64, u32);
 
-/// A node is about to leave, or is told to have left.
+/// Announces that a node is leaving or has been force-left.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LeaveIntent {
     /// Lamport time.
     #[serde(rename = "LTime")]
     pub ltime: u64,
-    /// Node.
+    /// Name of the leaving node.
     pub node: String,
-    /// Forget it at once.
+    /// Whether to reap the node immediately.
     pub prune: bool,
 }
 
-/// A node is here to stay.
+/// Announces that a node has joined, overriding older leave intents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinIntent {
     /// Lamport time.
     #[serde(rename = "LTime")]
     pub ltime: u64,
-    /// Node.
+    /// Name of the joining node.
     pub node: String,
 }
 
@@ -82,9 +83,9 @@ pub struct JoinIntent {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SlotEvent {
-    /// Name.
+    /// Event name.
     pub name: String,
-    /// Payload.
+    /// Event payload.
     #[serde(with = "nil_bytes")]
     pub payload: Bytes,
 }
@@ -96,11 +97,11 @@ pub struct EventSlot {
     /// Lamport time.
     #[serde(rename = "LTime")]
     pub ltime: u64,
-    /// Events.
+    /// The events with this Lamport time.
     pub events: Vec<SlotEvent>,
 }
 
-/// What two nodes tell each other besides their node lists.
+/// The Serf state exchanged in a push/pull, in addition to the SWIM node list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PushPull {
@@ -123,12 +124,12 @@ pub struct PushPull {
     pub query_ltime: u64,
 }
 
-/// A sparse ring as it travels: `len` places, most of them nil.
+/// The wire form of the event buffer: an array of `len` slots, most of them nil.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventRing {
-    /// Number of places.
+    /// Number of slots.
     pub len: usize,
-    /// Filled places by ascending index.
+    /// The filled slots, in index order.
     pub slots: Vec<(usize, Arc<EventSlot>)>,
 }
 
@@ -139,21 +140,21 @@ pub struct UserEventMessage {
     /// Lamport time.
     #[serde(rename = "LTime")]
     pub ltime: u64,
-    /// Name.
+    /// Event name.
     pub name: String,
-    /// Payload.
+    /// Event payload.
     #[serde(with = "nil_bytes")]
     pub payload: Bytes,
-    /// May coalesce.
+    /// Whether receivers may coalesce events with this name.
     #[serde(rename = "CC")]
     pub coalesce: bool,
 }
 
 /// Flags of queries and responses.
 pub mod flags {
-    /// The asker wants confirmations; the response is one.
+    /// In a query, requests acks. In a response, marks it as an ack.
     pub const ACK: u32 = 1;
-    /// Not to be broadcast again.
+    /// The query must not be rebroadcast.
     pub const NO_BROADCAST: u32 = 2;
 }
 
@@ -164,76 +165,76 @@ pub struct Query {
     /// Lamport time.
     #[serde(rename = "LTime")]
     pub ltime: u64,
-    /// Tells apart queries of the same time.
+    /// Distinguishes queries with the same Lamport time.
     #[serde(rename = "ID")]
     pub id: u32,
-    /// IP address of the asker.
+    /// IP address of the sender.
     #[serde(with = "nil_bytes")]
     pub addr: Bytes,
-    /// Port of the asker.
+    /// Port of the sender.
     pub port: u16,
-    /// Name of the asker.
+    /// Name of the sender.
     pub source_node: String,
     /// Encoded filters; all must match.
     pub filters: Option<Vec<Bytes>>,
     /// [`flags`].
     pub flags: u32,
-    /// Members that each response is also sent through.
+    /// Number of members through which each response is also relayed.
     pub relay_factor: u8,
-    /// Time for responses, nanoseconds.
+    /// Response timeout in nanoseconds.
     pub timeout: i64,
-    /// Name.
+    /// Query name.
     pub name: String,
-    /// Payload.
+    /// Query payload.
     #[serde(with = "nil_bytes")]
     pub payload: Bytes,
 }
 
-/// The answer of one node, or its confirmation.
+/// One node's response or ack to a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QueryResponse {
     /// Lamport time of the query.
     #[serde(rename = "LTime")]
     pub ltime: u64,
-    /// Number of the query.
+    /// ID of the query.
     #[serde(rename = "ID")]
     pub id: u32,
-    /// Who answers.
+    /// Name of the responding node.
     pub from: String,
     /// [`flags`].
     pub flags: u32,
-    /// Answer.
+    /// Response payload.
     #[serde(with = "nil_bytes")]
     pub payload: Bytes,
 }
 
-/// What a key operation is about.
+/// The payload of a keyring query.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeyRequest {
-    /// The key itself.
+    /// The key to install, use or remove.
     #[debug("{}", hidden(key))]
     pub key: Bytes,
 }
 
-/// What came of a key operation on one node.
+/// The result of a key operation on one node.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeyResponse {
-    /// It worked.
+    /// Whether the operation succeeded.
     pub result: bool,
-    /// What the operator should know.
+    /// An error or warning for the operator.
     pub message: String,
-    /// Keys of the ring in base64, for a listing.
+    /// The installed keys in base64, for a list operation.
     #[debug("{}", hidden(keys))]
     pub keys: Option<Vec<String>>,
-    /// Primary key in base64, for a listing.
+    /// The primary key in base64, for a list operation.
     #[debug("{}", hidden(primary_key))]
     pub primary_key: String,
 }
 
-/// An address as relays carry it.
+/// The wire form of a relay's destination address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UdpAddress {
@@ -246,17 +247,17 @@ pub struct UdpAddress {
     pub zone: String,
 }
 
-/// Where a relayed message goes.
+/// The destination of a relayed message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RelayHeader {
-    /// Address.
+    /// Address of the destination node.
     pub dest_addr: UdpAddress,
-    /// Name of the node there.
+    /// Name of the destination node.
     pub dest_name: String,
 }
 
-/// A member as one node knows it, the answer to a question about a name conflict.
+/// One node's view of a member, sent in response to a name conflict query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MemberRecord {
@@ -271,17 +272,17 @@ pub struct MemberRecord {
     pub tags: Tags,
     /// Status number.
     pub status: u8,
-    /// Gossip protocol, oldest.
+    /// Minimum supported gossip protocol version.
     pub protocol_min: u8,
-    /// Gossip protocol, newest.
+    /// Maximum supported gossip protocol version.
     pub protocol_max: u8,
-    /// Gossip protocol, spoken.
+    /// Gossip protocol version in use.
     pub protocol_cur: u8,
-    /// Delegate protocol, oldest.
+    /// Minimum supported delegate protocol version.
     pub delegate_min: u8,
-    /// Delegate protocol, newest.
+    /// Maximum supported delegate protocol version.
     pub delegate_max: u8,
-    /// Delegate protocol, spoken.
+    /// Delegate protocol version in use.
     pub delegate_cur: u8,
 }
 
@@ -305,12 +306,12 @@ impl From<&Member> for MemberRecord {
 }
 
 impl MemberRecord {
-    /// The record tells of this address.
+    /// Returns whether the member has this address.
     pub fn is_at(&self, address: SocketAddr) -> bool {
         self.port == address.port() && ip_from(&self.addr) == Some(address.ip())
     }
 
-    /// Status, [`MemberStatus::None`] for numbers without a meaning.
+    /// Returns the status, or [`MemberStatus::None`] for an unknown number.
     pub fn status(&self) -> MemberStatus {
         use MemberStatus::{Alive, Failed, Leaving, Left, None};
         [None, Alive, Leaving, Left, Failed].get(usize::from(self.status)).copied().unwrap_or_default()
@@ -324,12 +325,12 @@ pub fn encode<T: Serialize>(kind: MessageKind, body: &T) -> Bytes {
     out.into()
 }
 
-/// Decodes the body of a message; bytes behind it are left alone.
+/// Decodes the body of a message, ignoring trailing bytes.
 pub fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, msgpack::Error> {
     msgpack::from_prefix(body).map(|(message, _)| message)
 }
 
-/// Encodes a message that another node passes on.
+/// Wraps `message` in a relay header so that another node forwards it.
 pub fn encode_relay(to: SocketAddr, name: &str, message: &[u8]) -> Bytes {
     let dest_addr = UdpAddress { ip: ip_bytes(to.ip()), port: to.port(), zone: String::new() };
     let mut out = vec![MessageKind::Relay as u8];
@@ -338,7 +339,7 @@ pub fn encode_relay(to: SocketAddr, name: &str, message: &[u8]) -> Bytes {
     out.into()
 }
 
-/// Four bytes for IPv4, sixteen for IPv6.
+/// Encodes an IP address as 4 bytes (IPv4) or 16 bytes (IPv6).
 pub fn ip_bytes(ip: IpAddr) -> Bytes {
     match ip.to_canonical() {
         IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
@@ -346,7 +347,7 @@ pub fn ip_bytes(ip: IpAddr) -> Bytes {
     }
 }
 
-/// The address of four or sixteen bytes.
+/// Decodes a 4-byte or 16-byte IP address.
 pub fn ip_from(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
@@ -355,7 +356,7 @@ pub fn ip_from(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// Bytes whose empty form is nil, as the reference's unset slices are.
+/// Serializes empty bytes as nil, as Consul does for an unset slice.
 mod nil_bytes {
     use super::*;
 

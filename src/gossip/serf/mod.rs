@@ -1,8 +1,9 @@
-//! The Serf layer: members with tags and statuses, intents, user events and queries on top of SWIM (`spec/gossip.md` 4).
+//! The Serf layer: members with tags and statuses, intents, user events and queries on top of SWIM
+//! (`spec/gossip.md` 4).
 //!
-//! Time and messages go in, messages and events come out: this part knows no sockets and no clock. It is the
-//! [`Delegate`](crate::swim::Delegate) of the failure detector below it, and what it wants done waits in
-//! [`Serf::outputs`] for whoever drives it.
+//! [`Serf`] is a sans-I/O state machine: it takes the time and incoming messages, and queues
+//! actions in [`Serf::outputs`] for its driver. It is the [`Delegate`](crate::swim::Delegate) of
+//! the SWIM failure detector.
 
 mod buffer;
 mod clock;
@@ -49,44 +50,44 @@ use std::sync::Arc;
 use tribune_telemetry::{limits, metrics};
 use tribune_types::coordinate::Coordinate;
 
-/// Waits for a broadcast to have been sent as often as it should.
+/// Tracks a broadcast until it has been retransmitted enough times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ticket(u64);
 
-/// What the layer wants done, or has to tell.
+/// An action or notification for the driver.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Send this user message straight to an address.
+    /// Send a user message directly to an address.
     Send {
-        /// Where to.
+        /// The destination.
         to: Place,
-        /// Message without the type byte of the layer below.
+        /// The message, without the SWIM type byte.
         message: Bytes,
     },
-    /// Tell the listeners.
+    /// Deliver an event to subscribers.
     Event(Event),
-    /// Let the listeners answer.
+    /// Deliver a query to subscribers so that they can respond.
     Query(Answering),
-    /// Work on the keyring, then answer.
+    /// Apply a keyring operation, then respond.
     Keys(KeyOperation, Answering),
-    /// An answer to a query of ours.
+    /// An ack or response to a local query.
     Reply(QueryKey, QueryReply),
-    /// The time of a query of ours is over.
+    /// A local query reached its deadline.
     QueryEnded(QueryKey),
     /// The broadcast of this ticket has been sent.
     Sent(Ticket),
-    /// A probe told where a member is in the latency space, and where this node is now.
+    /// A probe updated the network coordinates of a member and of the local node.
     Position {
-        /// Member.
+        /// Name of the probed member.
         node: String,
-        /// Its coordinate.
+        /// The member's coordinate.
         coordinate: Coordinate,
-        /// Ours.
+        /// The local node's new coordinate.
         own: Coordinate,
     },
-    /// Exchange states with this member, `name/address`, to see whether it is back.
+    /// Push/pull with this member (`name/address`) to check whether it is back.
     Reconnect(String),
-    /// Another node has our name, and the pool knows that one.
+    /// The pool resolved a name conflict in favor of another node.
     ConflictLost,
     /// Mark this member as failed: it belongs to another cluster.
     Evict(String),
@@ -94,7 +95,7 @@ pub enum Output {
     TagsChanged,
 }
 
-/// Where the clocks start: all zero, or at the times of a snapshot.
+/// Values of the three Lamport clocks: zero initially, or restored from a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clocks {
     /// Member clock.
@@ -105,7 +106,7 @@ pub struct Clocks {
     pub query: u64,
 }
 
-/// This node's place in its own pool.
+/// Lifecycle stage of the local node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Alive,
@@ -133,7 +134,7 @@ pub struct Serf {
     queries: QueryBuffer,
     asked: BTreeMap<QueryKey, Asked>,
     ignore_old_events: usize,
-    /// When a claim to a taken name was last logged.
+    /// When each name conflict was last logged.
     conflicts: HashMap<(String, SocketAddr), Time>,
 
     intent_queue: Broadcasts,
@@ -151,10 +152,10 @@ pub struct Serf {
 }
 
 impl Serf {
-    /// A layer that starts now with the clocks of its last life.
+    /// Creates the Serf layer with the clocks from before the last restart.
     ///
     /// # Errors
-    /// The tags are too long.
+    /// Returns an error if the encoded tags are too large.
     pub fn new(settings: Settings, clocks: Clocks, now: Time, seed: u64) -> Result<Serf, String> {
         let mut rng = SmallRng::seed_from_u64(seed);
         let meta = tags::encode(&settings.tags)?;
@@ -195,50 +196,50 @@ impl Serf {
         })
     }
 
-    /// What is to be done, oldest first; empty afterwards.
+    /// Drains the pending outputs, oldest first.
     pub fn outputs(&mut self) -> impl Iterator<Item = Output> + '_ {
         self.outputs.drain(..)
     }
 
-    /// Name of this node.
+    /// Returns the local node's name.
     pub fn name(&self) -> &str {
         &self.settings.name
     }
 
-    /// All members by name.
+    /// Returns all members, sorted by name.
     pub fn members(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.members.values().map(|record| &record.member)
     }
 
-    /// The member of this name.
+    /// Returns the member called `name`.
     pub fn member(&self, name: &str) -> Option<&Arc<Member>> {
         self.members.get(name).map(|record| &record.member)
     }
 
-    /// The member list has changed since the last call.
+    /// Returns whether the member list has changed since the last call.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
 
-    /// The clocks, as a snapshot wants them.
+    /// Returns the current Lamport clocks.
     pub fn clocks(&self) -> Clocks {
         Clocks { member: self.member_clock.time(), event: self.event_clock.time(), query: self.query_clock.time() }
     }
 
-    /// Network coordinates; none when they are disabled.
+    /// Returns the coordinate client, or `None` if coordinates are disabled.
     pub fn coordinates(&self) -> Option<&coordinate::Client> {
         self.coordinates.as_ref()
     }
 
-    /// Someone else than this node is alive.
+    /// Returns whether any other member is alive.
     pub fn has_company(&self) -> bool {
         self.members().any(|member| member.is_alive() && member.name != self.settings.name)
     }
 
-    /// Announces other tags from the next update of the layer below on.
+    /// Replaces the local tags. They are announced with the SWIM layer's next metadata update.
     ///
     /// # Errors
-    /// They are too long.
+    /// Returns an error if the encoded tags are too large.
     pub fn set_tags(&mut self, mut tags: Tags) -> Result<(), String> {
         self.keep_cluster_tags(&mut tags);
         self.meta = tags::encode(&tags)?;
@@ -246,13 +247,13 @@ impl Serf {
         Ok(())
     }
 
-    /// While it lasts, states of the pool that is joined bring no events from before.
+    /// Sets whether a joining push/pull skips user events from before the join. Calls nest.
     pub fn ignore_old_events(&mut self, ignore: bool) {
         self.ignore_old_events =
             if ignore { self.ignore_old_events + 1 } else { self.ignore_old_events.saturating_sub(1) };
     }
 
-    /// When [`Serf::tick`] has something to do.
+    /// Returns when [`Serf::tick`] must next be called.
     pub fn next_tick(&self) -> Time {
         let timers = [self.next_reap, self.next_reconnect, self.next_queue_check];
         let queries = self.asked.values().map(|asked| asked.deadline);
@@ -260,7 +261,7 @@ impl Serf {
         timers.into_iter().chain(queries).chain(prunes).min().expect("there are always timers")
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due.
     pub fn tick(&mut self, now: Time) {
         self.end_queries(now);
         self.prune_due(now);
@@ -279,7 +280,7 @@ impl Serf {
         }
     }
 
-    /// Messages waiting: intents, queries, user events.
+    /// Returns the lengths of the intent, query and user event broadcast queues.
     pub fn queue_lengths(&self) -> [usize; 3] {
         [self.intent_queue.len(), self.query_queue.len(), self.event_queue.len()]
     }
@@ -296,7 +297,7 @@ impl Serf {
         metrics::sample_labels(name, value, &[("network", self.settings.network)]);
     }
 
-    /// A ticket for a broadcast of the intent queue.
+    /// Creates a ticket for a broadcast in the intent queue.
     fn ticket(&mut self, broadcast: BroadcastId) -> Ticket {
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
@@ -304,7 +305,7 @@ impl Serf {
         ticket
     }
 
-    /// Warns of long queues and cuts those that are too long.
+    /// Records the queue depths, and prunes queues that are too long with a warning.
     fn check_queues(&mut self) {
         let max = self.queue_depth();
         let queues =
@@ -323,12 +324,12 @@ impl Serf {
         self.report_sent();
     }
 
-    /// Messages that may wait in one queue between looks.
+    /// Returns the maximum depth of a broadcast queue, enforced at each periodic check.
     fn queue_depth(&self) -> usize {
         self.settings.min_queue_depth.max(2 * self.members.len())
     }
 
-    /// Turns finished broadcasts into outputs.
+    /// Emits [`Output::Sent`] for broadcasts that have finished.
     fn report_sent(&mut self) {
         let (queue, outputs) = (&self.intent_queue, &mut self.outputs);
         self.tickets.retain(|(broadcast, ticket)| {

@@ -1,4 +1,5 @@
-//! Queries: asking, hearing, answering, and the name conflicts that they settle (`spec/gossip.md` 4.5).
+//! Serf queries: sending, receiving, responding, and name conflict resolution (`spec/gossip.md`
+//! 4.5).
 
 use super::keys::KeyOperation;
 use super::message::{self, MemberRecord, MessageKind, Query, QueryKey, QueryResponse, flags};
@@ -11,97 +12,97 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest encoded query, bytes.
+/// Maximum size of an encoded query in bytes.
 pub const MAX_QUERY: usize = 1024;
-/// Longest encoded answer, bytes.
+/// Maximum size of an encoded response in bytes.
 pub const MAX_RESPONSE: usize = 1024;
-/// Names that start so are answered by this layer itself.
+/// Name prefix of queries that the Serf layer handles itself.
 pub const INTERNAL_PREFIX: &str = "_serf_";
 
-/// Rounds of gossip that a query waits for each order of magnitude of the pool.
+/// Default query timeout, in gossip intervals per order of magnitude of the pool size.
 const TIMEOUT_MULT: u32 = 16;
-/// Longest time that a query of a stranger is worth answering.
+/// Upper bound for the timeout of a received query, which is untrusted.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Time for which a claim to a name is not logged again.
+/// Minimum time between log lines about the same name conflict.
 const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Claims that are told apart in that time.
+/// Maximum number of name conflicts tracked for log throttling.
 const MAX_CONFLICTS: usize = 256;
-/// Gossip protocol from which on a member knows relays.
+/// First gossip protocol version that supports relays.
 const RELAY_PROTOCOL: u8 = 5;
 
-/// A question to the members.
+/// A query to send to the pool.
 #[derive(Clone, Debug, Default)]
 pub struct QueryRequest {
-    /// Name.
+    /// Query name.
     pub name: String,
-    /// Payload.
+    /// Opaque query payload.
     pub payload: Bytes,
-    /// Only these nodes answer; empty for all.
+    /// Only these nodes respond. Empty means all.
     pub filter_nodes: Vec<String>,
-    /// Only members answer whose tags match these regular expressions.
+    /// Only members whose tags match these regular expressions respond.
     pub filter_tags: BTreeMap<String, String>,
-    /// Every addressed member confirms that it got the question.
+    /// Whether every matching member acknowledges receipt.
     pub request_ack: bool,
-    /// Members that each answer is also sent through.
+    /// Number of members through which each response is also relayed.
     pub relay_factor: u8,
-    /// Time for answers; zero for the default.
+    /// How long to wait for responses. Zero selects the default.
     pub timeout: Duration,
 }
 
-/// One confirmation or answer.
+/// An ack or response from one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueryReply {
-    /// The member got the question.
+    /// The member received the query.
     Ack {
-        /// Who.
+        /// Name of the member.
         from: String,
     },
-    /// The member answered.
+    /// The member responded.
     Response {
-        /// Who.
+        /// Name of the member.
         from: String,
-        /// What.
+        /// Response payload.
         payload: Bytes,
     },
 }
 
-/// A query of ours that runs.
+/// A local query that is waiting for responses.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub deadline: Time,
     wants_acks: bool,
     acked: HashSet<String>,
     answered: HashSet<String>,
-    /// Counts answers about our own name: all, and those that mean us.
+    /// For a name conflict query: the number of responses, and how many favor the local node.
     conflict: Option<(usize, usize)>,
 }
 
-/// A query that is to be answered: what was asked, and how the answer gets back.
+/// A received query with the information needed to respond to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answering {
-    /// Lamport time and number.
+    /// Lamport time and ID.
     pub key: QueryKey,
-    /// Name.
+    /// Query name.
     pub name: String,
-    /// Payload.
+    /// Query payload.
     pub payload: Bytes,
-    /// Who asks.
+    /// Name of the node that sent the query.
     pub source: String,
-    /// Where the answer goes.
+    /// Address to send the response to.
     pub to: SocketAddr,
-    /// Members that the answer is also sent through.
+    /// Number of members through which the response is also relayed.
     pub relay_factor: u8,
-    /// Time left for the answer.
+    /// Time left to respond.
     pub timeout: Duration,
-    /// Who answers.
+    /// Name of the local node, which responds.
     pub from: String,
 }
 
 impl Answering {
-    /// The answer as it is sent.
+    /// Encodes a response to this query.
     ///
     /// # Errors
-    /// It is too long.
+    /// Returns an error if the response is too large.
     pub fn encode(&self, payload: Bytes) -> Result<Bytes, String> {
         let (ltime, id) = self.key;
         let response = QueryResponse { ltime, id, from: self.from.clone(), flags: 0, payload };
@@ -114,22 +115,23 @@ impl Answering {
 }
 
 impl Serf {
-    /// Time for answers in a pool of this size.
+    /// Returns the default query timeout for the current pool size.
     pub fn default_query_timeout(&self) -> Duration {
         let alive = self.members().filter(|member| member.is_alive()).count();
         let orders = ((alive as f64 + 1.0).log10().ceil() as u32).max(1);
         self.settings.gossip_interval * TIMEOUT_MULT * orders
     }
 
-    /// Asks the pool. Answers come as [`Output::Reply`] until [`Output::QueryEnded`] after the returned time.
+    /// Sends a query and returns its key and timeout. Replies arrive as [`Output::Reply`], followed
+    /// by [`Output::QueryEnded`] after the timeout.
     ///
     /// # Errors
-    /// The question is too long.
+    /// Returns an error if the query is too large.
     pub fn query(&mut self, now: Time, ask: QueryRequest) -> Result<(QueryKey, Duration), String> {
         self.start_query(now, ask, None)
     }
 
-    /// Wants no more answers.
+    /// Stops collecting responses to a query.
     pub fn end_query(&mut self, key: QueryKey) {
         self.asked.remove(&key);
     }
@@ -167,7 +169,7 @@ impl Serf {
         Ok((key, timeout))
     }
 
-    /// Hears a query; true when others have to hear it too.
+    /// Handles a received query. Returns whether to rebroadcast it.
     pub(super) fn handle_query(&mut self, now: Time, query: Query) -> bool {
         self.query_clock.witness(query.ltime);
         if !self.queries.insert(self.query_clock.time(), query.ltime, query.id) {
@@ -206,7 +208,7 @@ impl Serf {
         again
     }
 
-    /// Hands a query to whoever answers it.
+    /// Handles an internal query, or passes any other query to subscribers.
     fn deliver(&mut self, _now: Time, query: Answering) {
         let Some(internal) = query.name.strip_prefix(INTERNAL_PREFIX) else {
             self.outputs.push_back(Output::Query(query));
@@ -222,7 +224,7 @@ impl Serf {
         }
     }
 
-    /// Sends an answer that was encoded before, and through other members too when the asker wants that.
+    /// Sends an encoded response, and relays it through other members if the query requests that.
     pub fn send_answer(&mut self, query: &Answering, encoded: Bytes) {
         self.relay(query, &encoded);
         self.outputs.push_back(Output::Send { to: Place::named(query.to, &query.source), message: encoded });
@@ -250,7 +252,7 @@ impl Serf {
         }
     }
 
-    /// An answer to a query of ours.
+    /// Handles an ack or response to a local query.
     pub(super) fn handle_response(&mut self, now: Time, response: QueryResponse) {
         let key = (response.ltime, response.id);
         let Some(asked) = self.asked.get_mut(&key).filter(|asked| now <= asked.deadline) else {
@@ -287,7 +289,7 @@ impl Serf {
         let over: Vec<QueryKey> =
             self.asked.iter().filter(|(_, asked)| asked.deadline <= now).map(|(key, _)| *key).collect();
         for key in over {
-            let asked = self.asked.remove(&key).expect("it was just seen");
+            let asked = self.asked.remove(&key).expect("the key was just listed");
             match asked.conflict {
                 Some((answers, for_us)) => self.judge_conflict(answers, for_us),
                 None => self.outputs.push_back(Output::QueryEnded(key)),
@@ -295,7 +297,7 @@ impl Serf {
         }
     }
 
-    /// Tells what this node knows of a name that two nodes claim.
+    /// Responds to a name conflict query with the local view of that member.
     fn tell_about(&mut self, query: &Answering) {
         let name = String::from_utf8_lossy(&query.payload);
         if name == self.settings.name {
@@ -312,7 +314,8 @@ impl Serf {
         }
     }
 
-    /// Two nodes claim one name. When it is ours, the pool may be asked whom it knows.
+    /// Handles two nodes claiming one name. If it is the local name and resolution is enabled,
+    /// queries the pool.
     pub(super) fn name_conflict(&mut self, now: Time, existing: &Node, other: &Node) {
         let log = self.settings.log;
         let news = self.is_news(now, other);
@@ -345,7 +348,8 @@ impl Serf {
         }
     }
 
-    /// The same claim is not told again for a while: it comes with every message about the claimant.
+    /// Returns whether to log this conflict. It is throttled because every message about the
+    /// claimant triggers it.
     pub(super) fn is_news(&mut self, now: Time, claimant: &Node) -> bool {
         self.conflicts.retain(|_, told| now.saturating_sub(*told) < CONFLICT_LOG_INTERVAL);
         let claim = (claimant.name.to_string(), claimant.address);

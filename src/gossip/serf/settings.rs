@@ -7,59 +7,59 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Refuses members: the error is the reason (`spec/gossip.md` 6.4). Asked about every member that comes or has news, and
-/// about all of an exchange that joins.
+/// Admission callback that rejects members by returning the reason (`spec/gossip.md` 6.4). Called
+/// for every new or updated member, and with all members of a joining push/pull.
 pub type MergeCheck = Arc<dyn Fn(&[Member]) -> Result<(), String> + Send + Sync>;
 
 /// Settings of one node.
 #[derive(Clone)]
 pub struct Settings {
-    /// Name.
+    /// Name of the local node.
     pub name: String,
-    /// Where answers to our queries go.
+    /// Address to which members send query responses.
     pub address: SocketAddr,
-    /// Tags.
+    /// Tags of the local node.
     pub tags: Tags,
-    /// Time between two rounds of gossip; queries wait a multiple of it.
+    /// Interval between gossip rounds. The default query timeout is a multiple of it.
     pub gossip_interval: Duration,
-    /// Factor of the number of transmissions of a broadcast.
+    /// Multiplier for the number of times a broadcast is retransmitted.
     pub retransmit_mult: u32,
-    /// Time between looks for members to forget.
+    /// Interval between checks for members to reap.
     pub reap_interval: Duration,
-    /// Time between tries to reach failed members.
+    /// Interval between attempts to reconnect to failed members.
     pub reconnect_interval: Duration,
-    /// Age at which a failed member is forgotten.
+    /// Time after which a failed member is reaped.
     pub reconnect_timeout: Duration,
-    /// Age at which a member that left is forgotten.
+    /// Time after which a member that left is reaped.
     pub tombstone_timeout: Duration,
-    /// Age at which the intent of an unknown member is forgotten.
+    /// Time after which a buffered intent for an unknown member expires.
     pub intent_timeout: Duration,
     /// A member that comes back sooner than this is flapping.
     pub flap_timeout: Duration,
-    /// Time between looks at the queues.
+    /// Interval between queue depth checks.
     pub queue_check_interval: Duration,
-    /// Broadcasts of a kind that are kept at least.
+    /// Lower bound on the maximum depth of each broadcast queue.
     pub min_queue_depth: usize,
-    /// Time that broadcasts are waited for.
+    /// How long to wait for a broadcast to be sent.
     pub broadcast_timeout: Duration,
-    /// Time that the news of a leave is given to spread.
+    /// How long to wait for a leave to propagate.
     pub leave_propagate_delay: Duration,
-    /// Longest user event, bytes.
+    /// Maximum size of a user event in bytes.
     pub event_size_limit: usize,
-    /// Ask the pool who is right when another node has our name.
+    /// Whether to resolve a conflict over the local name by querying the pool.
     pub resolve_conflicts: bool,
-    /// Who may be a member.
+    /// Callback that decides which members are admitted.
     pub merge_check: Option<MergeCheck>,
-    /// Do without coordinates.
+    /// Whether to disable network coordinates.
     pub disable_coordinates: bool,
-    /// Name in the log.
+    /// The pool's logger.
     pub log: Logger,
     /// Value of the label `network` of metrics.
     pub network: &'static str,
 }
 
 impl Settings {
-    /// What agents use, for a node of this name and address.
+    /// Returns the agent's default settings for a node name and address.
     pub fn new(name: impl Into<String>, address: SocketAddr) -> Settings {
         Settings {
             name: name.into(),

@@ -1,4 +1,4 @@
-//! What two nodes tell each other in a push/pull besides their node lists (`spec/gossip.md` 4.3).
+//! Builds and merges the Serf state that is exchanged in a push/pull (`spec/gossip.md` 4.3).
 
 use super::message::{self, JoinIntent, LeaveIntent, MessageKind, PushPull, UserEventMessage};
 use super::{Layer, MemberStatus, Serf};
@@ -36,7 +36,7 @@ impl Serf {
                 return;
             }
         };
-        // The other side's clocks are one ahead of what it has seen.
+        // The remote clocks are one ahead of the last time they witnessed.
         for (clock, time) in [
             (&mut self.member_clock, state.ltime),
             (&mut self.event_clock, state.event_ltime),
@@ -59,7 +59,8 @@ impl Serf {
         }
     }
 
-    /// Members that left first: their intents must win over the times of the others.
+    /// Merges member statuses. Members that left come first, because their leave intents must take
+    /// precedence.
     fn merge_statuses(&mut self, now: Time, state: &PushPull) {
         let left: HashSet<&str> = state.left_members.iter().map(String::as_str).collect();
         for name in &state.left_members {

@@ -1,19 +1,19 @@
-//! Tags as the metadata of a node (`spec/gossip.md` 4.1).
+//! Encoding of tags as SWIM node metadata (`spec/gossip.md` 4.1).
 
 use super::member::Tags;
 use bytes::Bytes;
 use tribune_types::msgpack;
 
-/// Longest encoded form, bytes: the limit of a node's metadata.
+/// Maximum encoded size in bytes, which is the limit for node metadata.
 pub const MAX_ENCODED: usize = 512;
 
-/// First byte of encoded tags; anything else is the role of an old node.
+/// First byte of encoded tags. Metadata without it is the role string of an old node.
 const MAGIC: u8 = 0xff;
 
 /// Encodes tags.
 ///
 /// # Errors
-/// They are longer than [`MAX_ENCODED`].
+/// Returns an error if the result exceeds [`MAX_ENCODED`] bytes.
 pub fn encode(tags: &Tags) -> Result<Bytes, String> {
     let mut out = vec![MAGIC];
     msgpack::to_end_of(&mut out, tags).map_err(|error| error.to_string())?;
@@ -23,7 +23,7 @@ pub fn encode(tags: &Tags) -> Result<Bytes, String> {
     Ok(out.into())
 }
 
-/// Decodes the metadata of a node; what cannot be read counts as no tags.
+/// Decodes node metadata. Malformed input yields no tags.
 pub fn decode(meta: &[u8]) -> Tags {
     match meta.split_first() {
         None => Tags::from([("role".to_owned(), String::new())]),

@@ -4,14 +4,14 @@ use super::message::{self, MessageKind, SlotEvent, UserEventMessage};
 use super::{Event, Serf, UserEvent};
 use bytes::Bytes;
 
-/// Longest user event that any configuration allows, bytes.
+/// Hard limit on the size of a user event in bytes, regardless of configuration.
 pub const MAX_SIZE: usize = 9 * 1024;
 
 impl Serf {
-    /// Tells every member something.
+    /// Broadcasts a user event to all members.
     ///
     /// # Errors
-    /// It is too long.
+    /// Returns an error if the event is too large.
     pub fn user_event(&mut self, name: &str, payload: Bytes, coalesce: bool) -> Result<(), String> {
         let limit = self.settings.event_size_limit;
         let size = name.len() + payload.len();
@@ -35,7 +35,7 @@ impl Serf {
         Ok(())
     }
 
-    /// Delivers an event that is new; true when others have to hear it.
+    /// Delivers an event unless it is a duplicate. Returns whether to rebroadcast it.
     pub(super) fn handle_user_event(&mut self, event: UserEventMessage) -> bool {
         self.event_clock.witness(event.ltime);
         if event.name.len() + event.payload.len() > MAX_SIZE {

@@ -1,11 +1,12 @@
-//! Names that are claimed from another address than the known one: a machine or container was replaced, or two have one name.
+//! Handles a member's name being claimed from another address, because a machine or container was
+//! replaced or two nodes share a name.
 
 use super::{Delegate, Node, Output, State, Swim, Time};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tracing::Level;
 
-/// Somebody who says that a member's name is his, and when we last looked whether it is free.
+/// A node that claims a member's name, and when the member's old address was last checked.
 #[derive(Debug)]
 pub(super) struct Claim {
     node: Node,
@@ -13,8 +14,8 @@ pub(super) struct Claim {
 }
 
 impl Swim {
-    /// Has the owner look whether anybody listens at the address of a member whose name is claimed from elsewhere; not more often
-    /// than members are probed, since claims are repeated.
+    /// Requests a check of whether anything still listens at the known address of a claimed name.
+    /// Claims repeat, so this happens at most once per probe interval.
     pub(super) fn look_up(&mut self, now: Time, known: &Node, claimed: &Node) {
         let pause = self.config.timing.probe_interval;
         let claim = Claim { node: claimed.clone(), looked: now };
@@ -28,12 +29,13 @@ impl Swim {
         self.outputs.push(Output::LookUp { name: known.name.clone(), at: known.address });
     }
 
-    /// Nobody listens at the address of a member: who claimed its name meanwhile gets it.
+    /// Reports that nothing listens at a member's address, and gives its name to the pending
+    /// claimant.
     pub fn vacant(&mut self, now: Time, name: &Arc<str>, at: SocketAddr, d: &mut dyn Delegate) {
         let Some(claim) = self.claims.remove(name) else { return };
         let Some(known) = self.members.get(name).filter(|known| known.address == at) else { return };
         let gone = known.state.is_gone();
-        self.log(Level::INFO, format!("{name} is at {} now: nobody listens at {at} any more", claim.node.address));
+        self.log(Level::INFO, format!("{name} moved to {}: nothing is listening at {at} anymore", claim.node.address));
         if !gone {
             let node = self.members.change(name, |node| {
                 node.state = State::Dead;

@@ -1,4 +1,4 @@
-//! Settings of a pool; timings have a constructor for each profile (`spec/gossip.md` 3.1).
+//! SWIM settings and timing profiles (`spec/gossip.md` 3.1).
 
 use crate::keyring::Keyring;
 use std::net::SocketAddr;
@@ -9,40 +9,41 @@ use tribune_types::Cidr;
 /// Versions of a node: `[pmin, pmax, pcur, dmin, dmax, dcur]` (`spec/gossip.md` 2.2).
 pub type Versions = [u8; 6];
 
-/// What the reference's agents send: protocol 1..=5 speaking 2, delegate 2..=5 speaking 4.
+/// The versions that Consul agents send: protocol 1..=5 using 2, delegate 2..=5 using 4.
 pub const VERSIONS: Versions = [1, 5, 2, 2, 5, 4];
 
-/// Timings and factors of SWIM (`spec/gossip.md` 3.1); the reasons for the numbers are the diameters of the networks.
+/// SWIM intervals and multipliers (`spec/gossip.md` 3.1). Each profile is tuned to its network's
+/// latency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Bound for one stream, from dialling to its last byte.
+    /// Timeout for a whole stream, from dialing to the last byte.
     pub stream_timeout: Duration,
-    /// Members that are asked to probe in our place.
+    /// Number of members that send an indirect probe.
     pub indirect_checks: usize,
     /// A message is sent `retransmit_mult * ceil(log10(n + 1))` times.
     pub retransmit_mult: u32,
-    /// Factor of the shortest suspicion.
+    /// Multiplier for the minimum suspicion timeout.
     pub suspicion_mult: u32,
-    /// The longest suspicion is this many times the shortest.
+    /// Ratio of the maximum suspicion timeout to the minimum.
     pub suspicion_max_timeout_mult: u32,
-    /// Time between two full state exchanges; zero for none.
+    /// Interval between push/pull (anti-entropy) exchanges. Zero disables them.
     pub push_pull_interval: Duration,
     /// Time between two probes.
     pub probe_interval: Duration,
-    /// Time for a direct answer.
+    /// Timeout for the ack to a direct probe.
     pub probe_timeout: Duration,
     /// Time between two rounds of gossip.
     pub gossip_interval: Duration,
-    /// Members told in one round.
+    /// Number of members contacted in each gossip round.
     pub gossip_nodes: usize,
-    /// Time for which the dead are told what is said of them.
+    /// How long dead members keep receiving gossip, so that they can refute.
     pub gossip_to_the_dead: Duration,
-    /// A dead member's name may be taken with another address after this time; zero for never.
+    /// Time after which a dead member's name can be reused at another address. Zero means never.
     pub dead_node_reclaim: Duration,
 }
 
 impl Timing {
-    /// Local network.
+    /// Returns the profile for a local network.
     pub fn lan() -> Timing {
         Timing {
             stream_timeout: Duration::from_secs(10),
@@ -60,7 +61,7 @@ impl Timing {
         }
     }
 
-    /// Between datacenters.
+    /// Returns the profile for gossip between datacenters.
     pub fn wan() -> Timing {
         Timing {
             stream_timeout: Duration::from_secs(30),
@@ -74,7 +75,7 @@ impl Timing {
         }
     }
 
-    /// One machine.
+    /// Returns the profile for nodes on one machine.
     pub fn local() -> Timing {
         Timing {
             stream_timeout: Duration::from_secs(1),
@@ -95,23 +96,23 @@ impl Timing {
 pub struct Config {
     /// Name of this node, unique in the pool.
     pub name: String,
-    /// Address that others reach us at; its port is also assumed for members that name none.
+    /// The advertised address. Its port is also the default for members that do not specify one.
     pub advertise: SocketAddr,
-    /// Timings and factors.
+    /// Intervals and multipliers.
     pub timing: Timing,
     /// Versions that we announce.
     pub versions: Versions,
-    /// A stream ping backs up every failed direct probe.
+    /// Whether to send a TCP fallback ping after a failed direct probe.
     pub stream_pings: bool,
-    /// The health score stays below this.
+    /// Exclusive upper bound of the Lifeguard health score.
     pub awareness_max: u32,
     /// Target size of packets, bytes.
     pub packet_size: usize,
-    /// Compress what we send.
+    /// Whether to compress outgoing traffic.
     pub compression: bool,
-    /// Refuse what is not encrypted although we hold keys.
+    /// Whether to reject unencrypted traffic when a keyring is set.
     pub verify_incoming: bool,
-    /// Encrypt what we send when we hold keys.
+    /// Whether to encrypt outgoing traffic when a keyring is set.
     pub verify_outgoing: bool,
     /// Keys of the pool; `None` without encryption.
     pub keyring: Option<Arc<Keyring>>,
@@ -120,7 +121,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// A member with these timings and everything else as the reference's agents have it.
+    /// Returns a configuration with the given timing and Consul's defaults for everything else.
     pub fn new(name: impl Into<String>, advertise: SocketAddr, timing: Timing) -> Self {
         Config {
             name: name.into(),
@@ -138,7 +139,7 @@ impl Config {
         }
     }
 
-    /// True when packets from this address, or members at it, are welcome.
+    /// Returns whether packets and members from this IP address are allowed.
     pub fn allows(&self, ip: std::net::IpAddr) -> bool {
         self.allowed.is_empty() || self.allowed.iter().any(|network| network.contains(ip))
     }

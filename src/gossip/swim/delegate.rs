@@ -1,4 +1,4 @@
-//! What the layer above (`serf`) is asked and told.
+//! The callbacks through which SWIM calls the Serf layer.
 
 use super::{Node, Time};
 use bytes::Bytes;
@@ -18,50 +18,52 @@ pub struct Rejection {
     pub reason: String,
 }
 
-/// The layer above a [`Swim`](super::Swim). Every call happens inside a call of the core, on the caller's thread.
+/// The layer above a [`Swim`](super::Swim). Every callback runs synchronously inside a `Swim`
+/// method.
 pub trait Delegate {
-    /// Our meta data (tags), at most 512 bytes.
+    /// Returns the local node's metadata (tags), at most 512 bytes.
     fn meta(&self) -> Bytes;
 
-    /// A user message arrived, without its type byte.
+    /// Handles a user message, without its type byte.
     fn user_message(&mut self, now: Time, message: &[u8]);
 
-    /// Messages to put into the remainder of a packet: each costs `overhead` bytes besides its own, all together at most
-    /// `limit`.
+    /// Returns messages to piggyback on a packet. Each costs `overhead` extra bytes, and the total
+    /// must not exceed `limit`.
     fn broadcasts(&mut self, now: Time, overhead: usize, limit: usize) -> Vec<Bytes>;
 
-    /// There are no such messages now.
+    /// Returns whether there are no broadcasts to send.
     fn is_silent(&self) -> bool;
 
-    /// Our state for a full exchange.
+    /// Returns the local state for a push/pull.
     fn local_state(&mut self, join: bool) -> Bytes;
 
-    /// The other side's state of a full exchange.
+    /// Merges the remote state from a push/pull.
     fn merge_state(&mut self, now: Time, state: &[u8], join: bool);
 
-    /// A member came up (new, or back from the dead).
+    /// Called when a member joins or comes back.
     fn joined(&mut self, now: Time, node: &Node);
 
-    /// A member is dead or has left; `node.state` tells which.
+    /// Called when a member dies or leaves, as indicated by `node.state`.
     fn left(&mut self, now: Time, node: &Node);
 
-    /// The meta data of a live member changed.
+    /// Called when a live member's metadata changes.
     fn updated(&mut self, now: Time, node: &Node);
 
-    /// Somebody else claims the name of a member that we know at another address.
+    /// Called when a node claims the name of a member that is known at another address.
     fn conflict(&mut self, now: Time, existing: &Node, other: &Node);
 
-    /// Are these the same member, although their addresses differ? A member that was restarted at another address then takes
-    /// its name back at once, instead of after [`Timing::dead_node_reclaim`](super::Timing::dead_node_reclaim).
+    /// Returns whether two nodes with different addresses are the same member. If so, a member that
+    /// restarted at a new address reclaims its name immediately instead of after
+    /// [`Timing::dead_node_reclaim`](super::Timing::dead_node_reclaim).
     fn same_identity(&self, existing: &Node, other: &Node) -> bool {
         let _ = (existing, other);
         false
     }
 
-    /// May this member be in our pool? Asked for every `alive` message.
+    /// Checks whether a node may be a member. Called for every `alive` message.
     fn admit(&self, node: &Node) -> Result<(), String>;
 
-    /// May all these be in our pool? Asked for an exchange that joins; an error refuses the exchange.
+    /// Checks the nodes of a joining push/pull. An error rejects the whole exchange.
     fn admit_merge(&self, nodes: &[Node]) -> Result<(), String>;
 
     /// Checks the live members of every remote push/pull state. On an error nothing is merged, and our state is not sent in response.
@@ -83,9 +85,9 @@ pub trait Delegate {
         false
     }
 
-    /// Payload of our answers to direct pings (our coordinate).
+    /// Returns the payload for acks to direct pings (the local coordinate).
     fn ack_payload(&self) -> Bytes;
 
-    /// A direct probe was answered in time.
+    /// Called when a direct probe is acked in time.
     fn ping_done(&mut self, now: Time, node: &Node, rtt: Duration, payload: &[u8]);
 }

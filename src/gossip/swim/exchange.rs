@@ -1,4 +1,4 @@
-//! Streams: full exchanges, stream pings, user messages (`spec/gossip.md` 2.9, 3.10).
+//! Stream exchanges: push/pull, TCP fallback pings and user messages (`spec/gossip.md` 2.9, 3.10).
 
 use super::noise::Problem;
 use super::{Answer, Config, Delegate, Dial, Exchange, Node, Output, Rejection, State, Swim, Time, Versions, figures};
@@ -10,7 +10,7 @@ use tracing::Level;
 use tribune_telemetry::limits;
 
 impl Swim {
-    /// Asks for a full exchange with a random member.
+    /// Starts a push/pull with a random alive member.
     pub(super) fn dial_push_pull(&mut self, now: Time) {
         let own = self.name.clone();
         let drawn = self.members.draw(1, &mut self.rng, |node| node.state == State::Alive && *node.name != *own);
@@ -20,7 +20,7 @@ impl Swim {
         self.outputs.push(Output::Dial(Dial { to: node.address, name: Some(node.name.clone()), exchange, deadline }));
     }
 
-    /// What to write (unsealed) at the begin of a stream that we opened.
+    /// Returns the unsealed request to write on an outgoing stream.
     pub fn stream_request(&mut self, exchange: &Exchange, d: &mut dyn Delegate) -> Vec<u8> {
         figures::TCP_CONNECT.add(1);
         let request = match exchange {
@@ -43,8 +43,8 @@ impl Swim {
         request
     }
 
-    /// The end of a stream that we opened: its reply, or why there is none. An error is one to tell the user when the
-    /// stream was a join; failures of periodic exchanges are logged here.
+    /// Handles the reply or error from an outgoing stream. For a join, the caller reports the
+    /// returned error to the user; other failures are logged here.
     pub fn stream_reply(
         &mut self,
         now: Time,
@@ -70,7 +70,7 @@ impl Swim {
             (Exchange::Ping { seq, .. }, Ok(StreamMessage::Ack { seq: answered })) => {
                 Err(format!("sequence number from ack ({answered}) doesn't match ping ({seq})"))
             }
-            (_, Ok(_)) => Err("the answer is of another kind than the question".into()),
+            (_, Ok(_)) => Err("reply type does not match the request".into()),
         };
         if let Err(error) = &result {
             let (level, text) = match exchange {
@@ -84,7 +84,7 @@ impl Swim {
         result
     }
 
-    /// A stream that another side opened: its message, or why it could not be read.
+    /// Handles the message or read error from an incoming stream.
     pub fn accept_stream(
         &mut self,
         now: Time,
@@ -99,7 +99,8 @@ impl Swim {
         self.accept_stream_of_known(now, from, message, d)
     }
 
-    /// The same for a stream that came another way, whose sender has proven to belong to the pool.
+    /// Handles an incoming stream from an authenticated gateway connection, skipping the allowed
+    /// networks check.
     pub fn accept_stream_of_known(
         &mut self,
         now: Time,
@@ -132,7 +133,7 @@ impl Swim {
                 Answer::default()
             }
             Ok(StreamMessage::Ack { .. } | StreamMessage::Failure(_)) => {
-                self.bad_stream(now, from, &wire::Error::Malformed("an answer without a question"));
+                self.bad_stream(now, from, &wire::Error::Malformed("unsolicited reply"));
                 Answer::default()
             }
             Err(error) => self.bad_stream(now, from, &error),
@@ -152,7 +153,7 @@ impl Swim {
         };
         self.complain(now, Level::ERROR, (problem, from.ip()), || format!("failed to receive: {error} from={from}"));
         let reply = match error {
-            // These are not told: there is no whole message, or no such message.
+            // No error is sent back for an incomplete or unrecognized message.
             wire::Error::Short | wire::Error::UnknownType(_) | wire::Error::Label => None,
             error => Some(Message::Failure(Failure { error: &error.to_string() }).encode()),
         };
@@ -182,7 +183,7 @@ impl Swim {
         state
     }
 
-    /// Merges the other side's state of a full exchange. A refusal is logged and returned.
+    /// Merges the remote state of a push/pull. A rejection is logged and returned.
     pub fn merge(&mut self, now: Time, from: SocketAddr, state: PushPull, d: &mut dyn Delegate) -> Result<(), String> {
         let result = self.merge_state(now, &state, state.join, d);
         if let Err(error) = &result {
@@ -210,8 +211,8 @@ impl Swim {
         Ok(())
     }
 
-    /// A row of a full exchange is news like any other; only the dead are not believed to be dead, but suspected, so that
-    /// they can refute.
+    /// Applies one push/pull row like a gossip message. Dead members are only marked suspect, so
+    /// that they can refute.
     fn merge_row(&mut self, now: Time, row: &Member, d: &mut dyn Delegate) {
         let Ok(name) = std::str::from_utf8(row.name) else { return };
         let incarnation = row.incarnation;
@@ -229,7 +230,7 @@ impl Swim {
         }
     }
 
-    /// Everybody must speak a version that all who are alive understand.
+    /// Checks that every node uses a protocol version that all alive nodes support.
     fn check_versions(&self, state: &PushPull) -> Result<(), String> {
         let alive = |row: &Member| row.state == State::Alive as i64 && !row.versions.is_empty();
         let remote = state.members().filter(alive).map(|row| versions_of(row.versions));
@@ -255,7 +256,7 @@ impl Swim {
     }
 }
 
-/// Versions of a row; missing ones are 0.
+/// Parses a row's versions, padding missing ones with 0.
 fn versions_of(bytes: &[u8]) -> Versions {
     let mut versions = Versions::default();
     let len = bytes.len().min(versions.len());
@@ -263,7 +264,7 @@ fn versions_of(bytes: &[u8]) -> Versions {
     versions
 }
 
-/// A row as the layer above sees it.
+/// Converts a push/pull row to a node.
 fn node_of(row: &Member, config: &Config, now: Time) -> Result<Node, String> {
     let ip = wire::ip_of(row.address)
         .ok_or_else(|| format!("IP byte length is invalid: {} bytes is not either 4 or 16", row.address.len()))?;

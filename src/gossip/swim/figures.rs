@@ -2,13 +2,13 @@
 
 use tribune_telemetry::metrics::{Counter, Gauge, Sample};
 
-macro_rules! figures {
+macro_rules! define_metrics {
     ($($name:ident: $kind:ident = $text:literal;)*) => {
         $(pub(super) static $name: $kind = $kind::new($text);)*
     };
 }
 
-figures! {
+define_metrics! {
     ALIVE: Counter = "memberlist.msg.alive";
     SUSPECT: Counter = "memberlist.msg.suspect";
     DEAD: Counter = "memberlist.msg.dead";

@@ -1,4 +1,4 @@
-//! All members, found by name, and their order for probing and drawing.
+//! The SWIM member list: lookup by name, probe order and random sampling.
 
 use super::{Node, State, Time};
 use indexmap::IndexMap;
@@ -6,8 +6,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 
-/// The members. Their position is their turn in the round of probes; positions change only when a member is added or
-/// the round ends.
+/// The members in probe order. The order changes only when a member is added or a round ends.
 #[derive(Default)]
 pub(super) struct Members {
     nodes: IndexMap<Arc<str>, Node>,
@@ -21,7 +20,7 @@ impl Members {
         self.nodes.len()
     }
 
-    /// Alive or suspect.
+    /// Returns the number of alive or suspect members.
     pub fn live(&self) -> usize {
         self.live
     }
@@ -34,7 +33,7 @@ impl Members {
         self.nodes.values()
     }
 
-    /// Adds a member at a random turn.
+    /// Adds a member at a random position in the probe order.
     pub fn insert(&mut self, node: Node, rng: &mut StdRng) {
         self.live += usize::from(!node.state.is_gone());
         let (position, old) = self.nodes.insert_full(node.name.clone(), node);
@@ -42,7 +41,7 @@ impl Members {
         self.nodes.swap_indices(position, rng.random_range(0..=position));
     }
 
-    /// Changes a member; the count of the living follows.
+    /// Modifies a member and updates the live count.
     pub fn change(&mut self, name: &str, change: impl FnOnce(&mut Node)) -> Option<&Node> {
         let node = self.nodes.get_mut(name)?;
         let was_gone = node.state.is_gone();
@@ -55,8 +54,8 @@ impl Members {
         Some(node)
     }
 
-    /// The next member to probe: alive or suspect, not `own`. At the end of a round the dead and left whose state is older
-    /// than `keep` are forgotten and the order is drawn anew.
+    /// Returns the next alive or suspect member other than `own` to probe. At the end of a round,
+    /// removes members that have been dead or left for longer than `keep` and reshuffles the order.
     pub fn next_probe(&mut self, own: &str, now: Time, keep: Time, rng: &mut StdRng) -> Option<&Node> {
         // The rest of this round and the whole next one.
         let mut checked = 0;
@@ -83,12 +82,12 @@ impl Members {
         }
     }
 
-    /// Draws up to `count` different members that `fits`.
+    /// Samples up to `count` distinct members that satisfy `fits`.
     pub fn draw(&self, count: usize, rng: &mut StdRng, fits: impl Fn(&Node) -> bool) -> Vec<&Node> {
         let n = self.nodes.len();
         let mut drawn: Vec<&Node> = Vec::with_capacity(count.min(n));
         if n <= 3 * count {
-            // A small pool is looked at as a whole: every fitting member must have its chance.
+            // Sample a small pool exhaustively, so that no matching member is missed.
             let mut positions: Vec<usize> = (0..n).collect();
             while drawn.len() < count && !positions.is_empty() {
                 let (_, node) =
@@ -111,14 +110,14 @@ impl Members {
         drawn
     }
 
-    /// Somebody besides `own` is alive.
+    /// Returns whether any member other than `own` is alive.
     pub fn has_company(&self, own: &str) -> bool {
         let own_live = self.get(own).is_some_and(|node| !node.state.is_gone());
         self.live > usize::from(own_live)
     }
 }
 
-/// A member that may hear gossip: everybody but those who left, and the dead only for a while.
+/// Returns whether a member is a gossip target: it is alive, suspect, or only recently dead.
 pub(super) fn hears_gossip(node: &Node, now: Time, gossip_to_the_dead: Time) -> bool {
     match node.state {
         State::Alive | State::Suspect => true,

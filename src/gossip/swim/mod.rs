@@ -1,17 +1,24 @@
-//! Who is in the pool and who of them answers: SWIM with Lifeguard, as memberlist speaks it (`spec/gossip.md` 3).
+//! Membership and failure detection: SWIM with the Lifeguard extensions, wire-compatible with
+//! memberlist (`spec/gossip.md` 3).
 //!
-//! No sockets and no clock: time, packets and streams come in, [`Output`]s go out. One owner drives a [`Swim`]:
+//! [`Swim`] is a sans-I/O state machine. It takes the time, packets and streams, and produces
+//! [`Output`]s. Its driver must:
 //!
-//! * a datagram arrived: [`Swim::packet`];
-//! * [`Swim::next_tick`] is reached: [`Swim::tick`];
-//! * after either, carry out [`Swim::outputs`].
+//! * call [`Swim::packet`] when a datagram arrives;
+//! * call [`Swim::tick`] when [`Swim::next_tick`] is reached;
+//! * execute [`Swim::outputs`] after either.
 //!
-//! **Streams.** To open one (an [`Output::Dial`], or a join that the owner wants): connect within
-//! [`Timing::stream_timeout`], write `layers.seal_stream(&swim.stream_request(..), true)`, and if
-//! [`Exchange::has_reply`], read with `layers.stream_reader(true)` until it has a message, and hand that (or the error) to
-//! [`Swim::stream_reply`]. To accept one: read with `layers.stream_reader(false)`, hand the message or the error to
-//! [`Swim::accept_stream`], write the sealed reply if there is one, then pass `merge` to [`Swim::merge`]. [`Swim::layers`]
-//! is cheap to clone, so that compression and encryption of big states happen outside of any lock around the core.
+//! **Outgoing streams** (an [`Output::Dial`] or a join): connect within [`Timing::stream_timeout`]
+//! and write `layers.seal_stream(&swim.stream_request(..), true)`. If [`Exchange::has_reply`], read
+//! one message with `layers.stream_reader(true)` and pass it, or the error, to
+//! [`Swim::stream_reply`].
+//!
+//! **Incoming streams:** read one message with `layers.stream_reader(false)` and pass it, or the
+//! error, to [`Swim::accept_stream`]. Write the sealed reply if there is one, then pass `merge` to
+//! [`Swim::merge`].
+//!
+//! [`Swim::layers`] is cheap to clone, so large states can be compressed and encrypted without
+//! blocking the state machine.
 
 mod claim;
 mod config;
@@ -53,36 +60,37 @@ use suspicion::Suspicion;
 use timers::{Timer, Timers};
 use tracing::Level;
 
-/// Time since an arbitrary start; the same start for all calls of one core, never going back.
+/// Monotonic time since an arbitrary epoch, which is fixed for each [`Swim`].
 pub type Time = Duration;
 
-/// More accepted push/pulls at the same time than this are closed at once.
+/// Maximum number of concurrent incoming push/pulls. Further ones are closed immediately.
 pub const MAX_PUSH_PULLS: usize = 128;
 
-/// What the owner shall do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// Send a datagram.
     Packet {
-        /// To whom.
+        /// The destination.
         to: Place,
-        /// Complete, sealed.
+        /// The complete, sealed packet.
         bytes: Bytes,
     },
     /// Open a stream.
     Dial(Dial),
-    /// Look whether anybody listens at this address. When connections to it are refused, [`Swim::vacant`] wants to know.
+    /// Check whether anything listens at an address. If connections are refused, call
+    /// [`Swim::address_vacant`].
     LookUp {
-        /// The member that is known there.
+        /// The member known at that address.
         name: Arc<str>,
-        /// Its address.
+        /// The address to check.
         at: SocketAddr,
     },
-    /// Say this in the log.
+    /// Write a log line.
     Log {
-        /// How loud.
+        /// The log level.
         level: Level,
-        /// What, with the reference's prefix `memberlist: `.
+        /// The message, with Consul's `memberlist: ` prefix.
         text: String,
     },
 }
@@ -90,31 +98,31 @@ pub enum Output {
 /// A stream to open.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Dial {
-    /// To whom.
+    /// The address to connect to.
     pub to: SocketAddr,
-    /// Its name, as far as known.
+    /// Name of the node at that address, if known.
     pub name: Option<Arc<str>>,
-    /// What for.
+    /// The exchange to run.
     pub exchange: Exchange,
-    /// When it is too late.
+    /// When the exchange times out.
     pub deadline: Time,
 }
 
-/// What a stream is for.
+/// The purpose of a stream.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exchange {
-    /// Full state both ways; `join` when we enter the pool with it.
+    /// A full state exchange in both directions.
     PushPull {
-        /// We enter the pool.
+        /// Whether this exchange joins the pool.
         join: bool,
     },
     /// A push/pull with an empty state, which lets the delegate review the remote members before a join reveals ours.
     Preflight,
-    /// Back-up of a probe.
+    /// A TCP fallback ping.
     Ping {
-        /// Number of the probe.
+        /// Sequence number of the probe.
         seq: u32,
-        /// Whom we mean.
+        /// Name of the probed node.
         node: Arc<str>,
     },
     /// A user message.
@@ -122,50 +130,52 @@ pub enum Exchange {
 }
 
 impl Exchange {
-    /// The other side answers.
+    /// Returns whether the peer sends a reply.
     pub fn has_reply(&self) -> bool {
         !matches!(self, Exchange::User(_))
     }
 }
 
-/// What to do with an accepted stream.
+/// The driver's next steps for an incoming stream.
 #[derive(Debug, Default)]
 pub struct Answer {
-    /// Write this, sealed; then close.
+    /// The reply to seal and write before closing.
     pub reply: Option<Vec<u8>>,
-    /// After writing, hand this to [`Swim::merge`].
+    /// The remote state to pass to [`Swim::merge`] after writing the reply.
     pub merge: Option<Box<PushPull>>,
 }
 
-/// A member of a pool.
+/// The SWIM state machine of one pool member.
 pub struct Swim {
     config: Config,
     layers: Layers,
     name: Arc<str>,
     members: Members,
-    /// Our own incarnation; only grows.
+    /// The local incarnation number, which never decreases.
     incarnation: u32,
-    /// Number of our last ping.
+    /// Sequence number of the last ping.
     seq: u32,
-    /// Awareness of our own health (Lifeguard).
+    /// Lifeguard local health score.
     health: u32,
     broadcasts: Broadcasts,
     suspicions: HashMap<Arc<str>, Suspicion>,
-    /// Members that came back at another address before the old one was given up, by name: they take its place then.
+    /// Members that reappeared at a new address, by name. The new address takes over once the old
+    /// one is declared dead.
     moved: HashMap<Arc<str>, Node>,
-    /// Claims to the names of members that are known elsewhere, by name.
+    /// Pending claims to the names of members known at other addresses.
     claims: HashMap<Arc<str>, Claim>,
     probe: Option<Probe>,
-    /// A tick came while a probe ran.
+    /// A probe tick fired while a probe was in progress.
     probe_waiting: bool,
     relays: HashMap<u32, Relay>,
-    /// When we last told somebody that a member lives whom it took for dead.
+    /// When an outdated dead message was last corrected.
     set_right_at: Time,
-    /// We have said that we go.
+    /// Whether the local node has announced its leave.
     left: bool,
     leave_broadcast: Option<BroadcastId>,
     timers: Timers,
-    /// The next round of gossip. It is no timer: nobody has to wake up for it while there is nothing to tell.
+    /// Time of the next gossip round. It is not in `timers`, so that an idle node does not wake up
+    /// for it.
     next_gossip: Time,
     outputs: Vec<Output>,
     noise: Noise,
@@ -173,7 +183,8 @@ pub struct Swim {
 }
 
 impl Swim {
-    /// A pool of one. `seed` drives all choices. Our own entry is made from `d.meta()` and announced to it by `joined`.
+    /// Creates a single-node pool. `seed` determines all random choices. The local node is built
+    /// from `d.meta()` and reported to `d.joined`.
     pub fn new(config: Config, now: Time, seed: u64, d: &mut dyn Delegate) -> Self {
         let layers = Layers {
             keyring: config.keyring.clone(),
@@ -211,7 +222,7 @@ impl Swim {
         swim
     }
 
-    /// Every ticker starts at a random moment of its interval, so that the members of a pool do not act in step.
+    /// Starts each periodic timer at a random offset, so that members do not act in lockstep.
     fn start_timers(&mut self, now: Time) {
         let (probe, gossip) = (self.config.timing.probe_interval, self.config.timing.gossip_interval);
         if !probe.is_zero() {
@@ -235,7 +246,7 @@ impl Swim {
         push_pull_interval(self.config.timing.push_pull_interval, self.members.len())
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due.
     pub fn tick(&mut self, now: Time, d: &mut dyn Delegate) {
         if now >= self.next_gossip {
             self.next_gossip = following(self.next_gossip, now, self.config.timing.gossip_interval);
@@ -263,24 +274,25 @@ impl Swim {
         self.timers.set(following(due, now, interval), timer);
     }
 
-    /// When [`Swim::tick`] has something to do, if nothing happens before.
+    /// Returns when [`Swim::tick`] must next be called, barring other input.
     pub fn next_tick(&self, d: &dyn Delegate) -> Time {
         let has_news = self.members.len() > 1 && !(self.broadcasts.is_empty() && d.is_silent());
         let gossip = if has_news { self.next_gossip } else { Time::MAX };
         self.timers.next().min(gossip)
     }
 
-    /// What the owner shall do now.
+    /// Drains the pending outputs.
     pub fn outputs(&mut self) -> std::vec::Drain<'_, Output> {
         self.outputs.drain(..)
     }
 
-    /// How streams and packets are wrapped.
+    /// Returns the encryption and compression layers for packets and streams.
     pub fn layers(&self) -> &Layers {
         &self.layers
     }
 
-    /// Says that we go. Done when [`Swim::is_leave_done`]; the core goes on answering.
+    /// Announces that the local node is leaving; see [`Swim::is_leave_done`]. The node keeps
+    /// responding to messages.
     pub fn leave(&mut self, now: Time, d: &mut dyn Delegate) {
         if std::mem::replace(&mut self.left, true) {
             return;
@@ -289,64 +301,69 @@ impl Swim {
         self.dead(now, &Dead { incarnation, node: &name, from: &name }, d);
     }
 
-    /// True once everybody was told, or there is nobody to tell.
+    /// Returns whether the leave broadcast has been sent, or there are no peers to send it to.
     pub fn is_leave_done(&self) -> bool {
         self.left && self.leave_broadcast.is_none_or(|broadcast| !self.is_queued(broadcast))
     }
 
-    /// Announces `d.meta()` anew. The update is on its way when [`Swim::is_queued`] turns false.
+    /// Broadcasts the current `d.meta()`. The update has been sent once [`Swim::is_queued`] returns
+    /// false.
     pub fn update_meta(&mut self, now: Time, d: &mut dyn Delegate) -> BroadcastId {
         self.announce_self(now, d)
     }
 
-    /// True while a broadcast of ours has not been sent as often as it should, and there is somebody to hear it.
+    /// Returns whether a broadcast still has retransmissions left and there are peers to receive
+    /// it.
     pub fn is_queued(&self, id: BroadcastId) -> bool {
         self.broadcasts.is_queued(id) && self.members.has_company(&self.name)
     }
 
-    /// Takes a member as known without asking anybody, for a pool that shall begin complete (simulations).
+    /// Inserts a member without any protocol exchange, so that simulations can start with a
+    /// complete pool.
     pub fn adopt(&mut self, node: Node) {
         if self.members.get(&node.name).is_none() {
             self.members.insert(node, &mut self.rng);
         }
     }
 
-    /// Settings.
+    /// Returns the configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// All members, also the dead ones that are not forgotten yet, ourselves included.
+    /// Returns all members, including the local node and dead members that have not been removed
+    /// yet.
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Node> {
         self.members.iter()
     }
 
-    /// Members known, in any state.
+    /// Returns the number of members in any state.
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    /// Members alive or suspect, ourselves included.
+    /// Returns the number of alive or suspect members, including the local node.
     pub fn live_count(&self) -> usize {
         self.members.live()
     }
 
-    /// A member.
+    /// Returns the member called `name`.
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.members.get(name)
     }
 
-    /// Ourselves.
+    /// Returns the local node.
     pub fn local(&self) -> &Node {
-        self.members.get(&self.name).expect("we are the first member and never forget ourselves")
+        self.members.get(&self.name).expect("the local node is never removed")
     }
 
-    /// 0 when all is well; grows when we miss answers that others get (Lifeguard).
+    /// Returns the Lifeguard health score: 0 when healthy, higher when this node misses acks that
+    /// others receive.
     pub fn health_score(&self) -> u32 {
         self.health
     }
 
-    /// How often a queued message is sent in a pool of this size.
+    /// Returns how many times a broadcast is sent at the current pool size.
     pub fn retransmit_limit(&self) -> u32 {
         retransmit_limit(self.config.timing.retransmit_mult, self.members.len())
     }
@@ -355,7 +372,7 @@ impl Swim {
         self.outputs.push(Output::Log { level, text: format!("memberlist: {text}") });
     }
 
-    /// Logs a problem that others can cause as often as they like: once in a long while per kind and source.
+    /// Logs a problem that peers can trigger at will, throttled per kind and source.
     fn complain(&mut self, now: Time, level: Level, problem: (Problem, impl Hash), text: impl FnOnce() -> String) {
         match self.noise.say(now, problem.0, problem.1) {
             None => {}
@@ -365,18 +382,18 @@ impl Swim {
     }
 }
 
-/// The next tick after one that was due; those that were slept through are not made up for.
+/// Returns the next tick after the one due at `due`, skipping missed ticks.
 fn following(due: Time, now: Time, interval: Duration) -> Time {
     let next = due + interval;
     if next > now { next } else { now + interval }
 }
 
-/// `mult * ceil(log10(n + 1))` (`spec/gossip.md` 3.1).
+/// Returns `mult * ceil(log10(n + 1))` (`spec/gossip.md` 3.1).
 pub fn retransmit_limit(mult: u32, n: usize) -> u32 {
     mult * ((n as f64 + 1.0).log10().ceil() as u32)
 }
 
-/// Time between two full exchanges in a pool of `n` members (`spec/gossip.md` 3.1).
+/// Returns the push/pull interval for a pool of `n` members (`spec/gossip.md` 3.1).
 pub fn push_pull_interval(base: Duration, n: usize) -> Duration {
     const UNSCALED: f64 = 32.0;
     if n as f64 <= UNSCALED {

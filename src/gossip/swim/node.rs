@@ -1,21 +1,21 @@
-//! A member as the failure detector sees it.
+//! SWIM nodes, their states and packet destinations.
 
 use super::{Time, Versions};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What we believe of a member; the numbers are those of the wire (`spec/gossip.md` 2.1).
+/// The SWIM state of a member. The numeric values are those on the wire (`spec/gossip.md` 2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum State {
-    /// It answers.
+    /// The member responds to probes.
     Alive = 0,
-    /// It did not answer somebody; it has time to refute.
+    /// The member failed a probe and can still refute.
     Suspect = 1,
-    /// It did not refute in time.
+    /// The member did not refute in time.
     Dead = 2,
-    /// It said that it goes.
+    /// The member announced that it left.
     Left = 3,
 }
 
@@ -25,59 +25,59 @@ impl State {
         [State::Alive, State::Suspect, State::Dead, State::Left].into_iter().find(|state| *state as i64 == code)
     }
 
-    /// Dead or left.
+    /// Returns whether the member is dead or has left.
     pub fn is_gone(self) -> bool {
         matches!(self, State::Dead | State::Left)
     }
 }
 
-/// A member.
+/// A member as seen by the failure detector.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
-    /// Its name.
+    /// Unique node name.
     pub name: Arc<str>,
-    /// Where it is.
+    /// Advertised gossip address.
     pub address: SocketAddr,
-    /// Its meta data (tags as bytes).
+    /// Metadata (encoded tags).
     pub meta: Bytes,
-    /// Its versions.
+    /// Supported protocol versions.
     pub versions: Versions,
-    /// The newest incarnation that we heard of.
+    /// The highest incarnation number seen.
     pub incarnation: u32,
-    /// What we believe of it.
+    /// Current state.
     pub state: State,
-    /// When it came into that state.
+    /// When the node entered that state.
     pub since: Time,
 }
 
-/// Where a packet goes. Members that are not reached at their address are by their name.
+/// The destination of a packet. Members behind a gateway are routed by name instead of by address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The address.
+    /// The gossip address.
     pub address: SocketAddr,
-    /// Name of the member there, as far as known.
+    /// Name of the member at that address, if known.
     pub name: Option<Arc<str>>,
 }
 
 impl Place {
-    /// An address with the name that its owner gave; an empty one says nothing.
+    /// Creates a destination. An empty `name` means that it is unknown.
     pub fn named(address: SocketAddr, name: &str) -> Place {
         Place { address, name: (!name.is_empty()).then(|| name.into()) }
     }
 }
 
 impl Node {
-    /// Where packets for it go.
+    /// Returns the destination for packets to this node.
     pub(super) fn place(&self) -> Place {
         Place { address: self.address, name: Some(self.name.clone()) }
     }
 
-    /// Highest protocol version that it understands.
+    /// Returns the highest protocol version that the node supports.
     pub fn protocol_max(&self) -> u8 {
         self.versions[1]
     }
 
-    /// It understands packets with a checksum (`spec/gossip.md` 2.5).
+    /// Returns whether the node supports packet checksums (`spec/gossip.md` 2.5).
     pub(super) fn takes_checksum(&self) -> bool {
         self.protocol_max() >= 5
     }

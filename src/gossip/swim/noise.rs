@@ -1,41 +1,41 @@
-//! Says a problem once, not a thousand times.
+//! Throttles repeated log messages about the same problem.
 
 use super::Time;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
 use std::time::Duration;
 
-/// A problem of the same kind and source is said again after this time.
+/// Minimum time between log messages for the same problem and source.
 const QUIET: Duration = Duration::from_secs(3600);
-/// Problems remembered. More sources at a time than these are not told apart: nothing more is said.
+/// Maximum number of problems tracked. Further problems are not logged.
 const MAX_PROBLEMS: usize = 1024;
 
-/// Kinds of problems that others can cause as often as they like.
+/// Kinds of problems that peers can trigger at will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Problem {
-    /// A packet that we cannot open or read.
+    /// A packet that cannot be decoded.
     Packet,
     /// A packet that is not encrypted.
     Plaintext,
-    /// A packet or stream that none of our keys opens.
+    /// A packet or stream that no installed key decrypts.
     WrongKey,
-    /// A ping for somebody else.
+    /// A ping addressed to another node.
     WrongNode,
     /// A source or member outside of the allowed networks.
     Network,
-    /// A member that the layer above does not want.
+    /// A member that the delegate rejected.
     Unwanted,
     /// A name used twice.
     Conflict,
-    /// A stream that we could not use.
+    /// An invalid incoming stream.
     Stream,
-    /// A full exchange that was refused.
+    /// A rejected push/pull.
     Merge,
-    /// A stream of ours that failed.
+    /// A failed outgoing stream.
     Exchange,
 }
 
-/// Counts problems.
+/// Tracks when each problem was last logged and how often it was suppressed.
 #[derive(Debug, Default)]
 pub(super) struct Noise {
     hasher: std::hash::RandomState,
@@ -43,13 +43,14 @@ pub(super) struct Noise {
 }
 
 impl Noise {
-    /// Problems remembered.
+    /// Returns the number of tracked problems.
     #[cfg(test)]
     pub fn len(&self) -> usize {
         self.problems.len()
     }
 
-    /// Shall this problem be said now? `Some(n)`: yes, and n more like it were kept back since the last time.
+    /// Returns `Some(n)` if the problem should be logged now, where `n` is the number of suppressed
+    /// occurrences.
     pub fn say(&mut self, now: Time, problem: Problem, source: impl Hash) -> Option<u64> {
         let key = self.hasher.hash_one((problem, source));
         if let Some((said, kept_back)) = self.problems.get_mut(&key) {

@@ -1,4 +1,5 @@
-//! Packets in and out: taking them apart, filling them with gossip (`spec/gossip.md` 2.8, 3.4, 3.5).
+//! Receives and sends packets, piggybacking gossip on outgoing messages (`spec/gossip.md` 2.8, 3.4,
+//! 3.5).
 
 use super::members::hears_gossip;
 use super::noise::Problem;
@@ -9,19 +10,19 @@ use std::net::SocketAddr;
 use tracing::Level;
 use tribune_telemetry::limits;
 
-/// Bytes that a part of a compound costs besides its own.
+/// Overhead in bytes of each part of a compound message.
 const PART: usize = 2;
-/// Type byte and count of a compound.
+/// Overhead in bytes of a compound message: its type byte and part count.
 const COMPOUND: usize = 2;
 
-/// What is left of the bounds of one packet.
+/// The remaining decompression and nesting budget for one packet.
 struct Bounds {
     content: usize,
     nesting: usize,
 }
 
 impl Swim {
-    /// Takes a datagram.
+    /// Handles an incoming datagram.
     pub fn packet(&mut self, now: Time, from: SocketAddr, datagram: &[u8], d: &mut dyn Delegate) {
         figures::UDP_RECEIVED.add(datagram.len() as u64);
         if !self.is_stranger(now, from, "packet") {
@@ -29,7 +30,7 @@ impl Swim {
         }
     }
 
-    /// Whether somebody comes from a network that is not allowed, which is logged.
+    /// Returns whether `from` is outside the allowed networks, and logs it if so.
     pub(super) fn is_stranger(&mut self, now: Time, from: SocketAddr, what: &str) -> bool {
         let is_stranger = !self.config.allows(from.ip());
         if is_stranger {
@@ -40,7 +41,8 @@ impl Swim {
         is_stranger
     }
 
-    /// Takes a packet that came another way, whose sender has proven to belong to the pool.
+    /// Handles a packet without the allowed networks check, as for an authenticated gateway
+    /// connection.
     pub fn packet_of_known(&mut self, now: Time, from: SocketAddr, datagram: &[u8], d: &mut dyn Delegate) {
         let message = match self.layers.open_packet(datagram) {
             Ok(message) => message,
@@ -66,7 +68,7 @@ impl Swim {
         self.complain(now, Level::ERROR, (problem, from), || format!("Dropping packet from={from}: {text}"));
     }
 
-    /// Handles one message; compound and compressed ones are taken apart, within bounds.
+    /// Handles one message, unpacking compound and compressed messages within `bounds`.
     fn dispatch(
         &mut self,
         now: Time,
@@ -81,7 +83,7 @@ impl Swim {
                 bounds.nesting -= 1;
                 let mut result = Ok(());
                 for part in wire::compound_parts(body)? {
-                    // One bad part does not spoil the others.
+                    // A malformed part does not prevent handling the others.
                     result = self.dispatch(now, from, part, bounds, d).and(result);
                 }
                 bounds.nesting += 1;
@@ -112,7 +114,7 @@ impl Swim {
         }
     }
 
-    /// Sends a message and whatever gossip fits behind it.
+    /// Sends a message with as much piggybacked gossip as fits.
     pub(super) fn send(&mut self, now: Time, to: Place, message: Vec<u8>, d: &mut dyn Delegate) {
         let room = self.room().saturating_sub(message.len());
         let mut parts = vec![Bytes::from(message)];
@@ -133,7 +135,7 @@ impl Swim {
         }
     }
 
-    /// Sends a user message as a packet of its own, at once.
+    /// Sends a user message immediately in its own packet.
     pub fn send_user(&mut self, to: &Place, message: &[u8]) {
         self.send_sealed(to, &Message::User(message).encode(), false);
     }
@@ -144,7 +146,7 @@ impl Swim {
         self.outputs.push(Output::Packet { to: to.clone(), bytes: bytes.into() });
     }
 
-    /// A round of gossip: tells a few members what is waiting to be told.
+    /// Runs a gossip round: sends pending broadcasts to a few random members.
     pub(super) fn gossip(&mut self, now: Time, d: &mut dyn Delegate) {
         let start = tokio::time::Instant::now();
         let (own, dead) = (self.name.clone(), self.config.timing.gossip_to_the_dead);
@@ -162,17 +164,17 @@ impl Swim {
         figures::GOSSIP.since(start);
     }
 
-    /// Bytes for the parts of a compound.
+    /// Returns the bytes available for the parts of a compound message.
     fn room(&self) -> usize {
         self.config.packet_size.saturating_sub(COMPOUND + self.layers.packet_overhead())
     }
 
-    /// Takes waiting messages that fit into `room`: our own first, then those of the layer above.
+    /// Takes pending broadcasts that fit in `capacity`: SWIM's first, then the delegate's.
     fn pull_gossip(&mut self, now: Time, room: usize, parts: &mut Vec<Bytes>, d: &mut dyn Delegate) {
         let limit = self.retransmit_limit();
         let used = self.broadcasts.pull_into(PART, room, limit, parts);
         let room = room.saturating_sub(used);
-        // A user message has its type byte to pay for, too.
+        // A user message also needs a type byte.
         if room > PART + 1 {
             let user = d.broadcasts(now, PART + 1, room);
             parts.extend(user.iter().map(|message| Bytes::from(Message::User(message).encode())));

@@ -1,4 +1,4 @@
-//! Probing, one member after the other, and probing for others (`spec/gossip.md` 3.3).
+//! Failure detection: direct probes, indirect probes and TCP fallback pings (`spec/gossip.md` 3.3).
 
 use super::noise::Problem;
 use super::timers::Timer;
@@ -8,30 +8,30 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tracing::Level;
 
-/// Pings for others under way; more are not taken on.
+/// Maximum number of in-flight indirect pings for other members. Further requests are dropped.
 const MAX_RELAYS: usize = 4096;
-/// Versions from which a peer takes pings over streams, and answers with nacks.
+/// First protocol versions that support TCP pings and nacks.
 const STREAM_PING: u8 = 3;
 const NACK: u8 = 4;
 
-/// The probe that runs.
+/// The probe in progress.
 #[derive(Debug)]
 pub(super) struct Probe {
     seq: u32,
     name: Arc<str>,
-    /// What we knew when it began: an accusation is about that.
+    /// The target's incarnation when the probe began. A suspicion refers to this one.
     incarnation: u32,
     start: Time,
-    /// When it is over at the latest.
+    /// The probe's deadline.
     end: Time,
-    /// The direct answer is not late yet.
+    /// Whether the direct ping has not timed out yet.
     direct: bool,
     expected_nacks: u32,
     nacks: u32,
     stream_answered: bool,
 }
 
-/// A ping for somebody else.
+/// A ping sent on behalf of another member.
 #[derive(Debug)]
 pub(super) struct Relay {
     to: Place,
@@ -40,7 +40,7 @@ pub(super) struct Relay {
 }
 
 impl Swim {
-    /// The ticker of probes. While a probe runs, one more tick is kept for its end.
+    /// Starts the next probe. If one is in progress, the tick is deferred until it ends.
     pub(super) fn probe_tick(&mut self, now: Time, d: &mut dyn Delegate) {
         if self.probe.is_some() {
             self.probe_waiting = true;
@@ -83,14 +83,14 @@ impl Swim {
         if node.state == State::Alive {
             self.send(now, node.place(), ping, d);
         } else {
-            // The suspect hears of it at once, so that it can refute.
+            // Notify the suspect immediately so that it can refute.
             let (incarnation, name) = (node.incarnation, &node.name);
             let suspect = Message::Suspect(Suspect { incarnation, node: name, from: &self.name }).encode();
             self.send_parts(&node.place(), &[ping, suspect], node.takes_checksum());
         }
     }
 
-    /// The direct answer did not come in time: ask others, and try a stream.
+    /// Handles a direct probe timeout by sending indirect pings and a TCP fallback ping.
     pub(super) fn probe_late(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         let Some(probe) = self.probe.as_mut().filter(|probe| probe.seq == seq) else { return };
         probe.direct = false;
@@ -125,7 +125,7 @@ impl Swim {
         }
     }
 
-    /// The time of a probe is up.
+    /// Handles a probe's deadline.
     pub(super) fn probe_over(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         let Some(probe) = self.probe.take_if(|probe| probe.seq == seq) else { return };
         if probe.stream_answered {
@@ -149,7 +149,7 @@ impl Swim {
         self.end_probe(now, &probe, missed, d);
     }
 
-    /// Everything after the outcome of a probe, which changed our own health by `delta`.
+    /// Finishes a probe and adjusts the local health score by `delta`.
     fn end_probe(&mut self, now: Time, probe: &Probe, delta: i32, d: &mut dyn Delegate) {
         self.change_health(delta);
         figures::PROBE.add((now - probe.start).as_secs_f64() * 1e3);
@@ -158,7 +158,7 @@ impl Swim {
         }
     }
 
-    /// An answer to a ping of ours, direct or through a helper.
+    /// Handles an ack to a direct, indirect or relayed ping.
     pub(super) fn ack(&mut self, now: Time, ack: &Ack, d: &mut dyn Delegate) {
         if let Some(relay) = self.relays.remove(&ack.seq) {
             let answer = Message::Ack(Ack { seq: relay.seq, payload: &[] }).encode();
@@ -175,21 +175,21 @@ impl Swim {
         self.end_probe(now, &probe, -1, d);
     }
 
-    /// A helper could not reach the one that we probe.
+    /// Handles a nack: a helper could not reach the probed member.
     pub(super) fn nack(&mut self, nack: &Nack) {
         if let Some(probe) = self.probe.as_mut().filter(|probe| probe.seq == nack.seq) {
             probe.nacks += 1;
         }
     }
 
-    /// The stream that backs up a probe was answered.
+    /// Handles the ack to a TCP fallback ping.
     pub(super) fn stream_ack(&mut self, seq: u32) {
         if let Some(probe) = self.probe.as_mut().filter(|probe| probe.seq == seq) {
             probe.stream_answered = true;
         }
     }
 
-    /// Somebody asks whether we are there.
+    /// Responds to a ping with an ack.
     pub(super) fn ping(&mut self, now: Time, from: SocketAddr, ping: &Ping, d: &mut dyn Delegate) {
         if !ping.node.is_empty() && ping.node != &*self.name {
             self.complain(now, Level::WARN, (Problem::WrongNode, from.ip()), || {
@@ -201,7 +201,8 @@ impl Swim {
         let answer = Message::Ack(Ack { seq: ping.seq, payload: &payload }).encode();
         let to = answer_place(from, ping.source_address, ping.source_port, ping.source_node);
         match self.members.get(ping.source_node).filter(|node| node.state == State::Dead) {
-            // The dead are not probed, so we would not learn that it is back; told what we believe, it refutes.
+            // Dead members are not probed, so its return would go unnoticed. Notify it that it is
+            // considered dead so that it refutes.
             Some(back) => {
                 let (incarnation, node) = (back.incarnation, &*back.name);
                 let dead = Message::Dead(Dead { incarnation, node, from: &self.name }).encode();
@@ -211,7 +212,7 @@ impl Swim {
         }
     }
 
-    /// Somebody asks us to ping another member.
+    /// Handles a request to ping another member.
     pub(super) fn indirect_ping(&mut self, now: Time, from: SocketAddr, asked: &IndirectPing, d: &mut dyn Delegate) {
         let Some(target) = wire::ip_of(asked.target) else { return };
         if self.relays.len() >= MAX_RELAYS {
@@ -233,7 +234,7 @@ impl Swim {
         self.send(now, Place::named(SocketAddr::new(target, port), asked.node), ping.encode(), d);
     }
 
-    /// The time of a ping for somebody else is up.
+    /// Handles the timeout of a relayed ping, sending a nack if one was requested.
     pub(super) fn relay_over(&mut self, now: Time, seq: u32, d: &mut dyn Delegate) {
         if let Some(relay) = self.relays.remove(&seq).filter(|relay| relay.nack) {
             let answer = Message::Nack(Nack { seq: relay.seq }).encode();
@@ -247,7 +248,8 @@ impl Swim {
     }
 }
 
-/// Where the answer to a ping goes: to whom it names, else to where it came from.
+/// Returns where to send an ack: the source address in the ping if it has one, otherwise the
+/// packet's sender.
 fn answer_place(from: SocketAddr, address: &[u8], port: u16, name: &str) -> Place {
     let address = match wire::ip_of(address) {
         Some(ip) if port != 0 => SocketAddr::new(ip, port),

@@ -1,11 +1,12 @@
-//! Messages waiting to be passed on, each a limited number of times (`spec/gossip.md` 3.12).
+//! The broadcast queue, which retransmits each message a limited number of times (`spec/gossip.md`
+//! 3.12).
 
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Names a queued message for [`Broadcasts::is_queued`].
+/// Identifies a queued message for [`Broadcasts::is_queued`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BroadcastId(u64);
 
@@ -28,7 +29,7 @@ pub struct Broadcasts {
 }
 
 impl Broadcasts {
-    /// An empty queue.
+    /// Creates an empty queue.
     pub fn new() -> Self {
         Self::default()
     }
@@ -48,15 +49,15 @@ impl Broadcasts {
         BroadcastId(id)
     }
 
-    /// Takes messages that fit: each costs `overhead` bytes besides its own, all together at most `room`. A message that
-    /// was taken `limit` times is gone.
+    /// Takes messages that fit in `capacity` bytes, counting `overhead` extra bytes for each. A
+    /// message is removed after it has been taken `limit` times.
     pub fn pull(&mut self, overhead: usize, room: usize, limit: u32) -> Vec<Bytes> {
         let mut out = Vec::new();
         self.pull_into(overhead, room, limit, &mut out);
         out
     }
 
-    /// As [`Broadcasts::pull`], appending to `out`. Returns the bytes used, overhead included.
+    /// Like [`Broadcasts::pull`], but appends to `out`. Returns the bytes used, including overhead.
     pub fn pull_into(&mut self, overhead: usize, room: usize, limit: u32, out: &mut Vec<Bytes>) -> usize {
         let Some((last, _)) = self.queue.last_key_value() else { return 0 };
         let (last_tier, mut used) = (last.0, 0);
@@ -85,32 +86,34 @@ impl Broadcasts {
         used
     }
 
-    /// True until the message was sent as often as it should, was replaced or pruned.
+    /// Returns whether the message is still queued, and has not been fully sent, replaced or
+    /// pruned.
     pub fn is_queued(&self, id: BroadcastId) -> bool {
         self.keys.contains_key(&id.0)
     }
 
-    /// Whether something waits under a name.
+    /// Returns whether a message is queued under `name`.
     pub fn is_named(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }
 
-    /// Messages waiting.
+    /// Returns the number of queued messages.
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// Nothing waits.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// Bytes of the messages waiting.
+    /// Returns the total size of the queued messages in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Drops the most transmitted messages beyond `max`, and beyond `max_bytes` of them together.
+    /// Drops the most-transmitted messages until at most `max` messages and `max_bytes` bytes
+    /// remain.
     pub fn prune(&mut self, max: usize, max_bytes: usize) {
         while self.queue.len() > max || self.bytes > max_bytes {
             let Some((&key, _)) = self.queue.last_key_value() else { return };

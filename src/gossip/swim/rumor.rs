@@ -1,4 +1,5 @@
-//! The rules for what is said of members: alive, suspect, dead, and our own refutation (`spec/gossip.md` 3.6-3.9).
+//! SWIM state transitions: handles alive, suspect and dead messages, and refutes those about the
+//! local node (`spec/gossip.md` 3.6-3.9).
 
 use super::noise::Problem;
 use super::suspicion::Suspicion;
@@ -11,10 +12,10 @@ use std::sync::Arc;
 use tracing::Level;
 use tribune_telemetry::limits;
 
-/// Members that a pool may have; more are made up, or a pool of another size is needed.
+/// Maximum number of members, which limits the memory that forged nodes can take.
 const MAX_MEMBERS: usize = 65_536;
 
-/// What an alive message means for a member that we know.
+/// How to handle an alive message.
 enum Verdict {
     Ignore,
     Refute,
@@ -22,7 +23,7 @@ enum Verdict {
 }
 
 impl Swim {
-    /// Somebody says that a member is there.
+    /// Handles an alive message.
     pub(super) fn alive(&mut self, now: Time, alive: &Alive, d: &mut dyn Delegate) {
         let own = alive.node == &*self.name;
         if (own && self.left) || !(1..=wire::MAX_NAME).contains(&alive.node.len()) || alive.meta.len() > wire::MAX_META
@@ -136,7 +137,7 @@ impl Swim {
         Verdict::Refute
     }
 
-    /// Takes a member as it is claimed to be, tells others and the layer above.
+    /// Accepts an alive claim, rebroadcasts it and notifies the delegate.
     pub(super) fn believe(&mut self, now: Time, claimed: Node, d: &mut dyn Delegate) -> BroadcastId {
         self.suspicions.remove(&claimed.name);
         self.moved.remove(&claimed.name);
@@ -166,12 +167,12 @@ impl Swim {
         broadcast
     }
 
-    /// Queues the news that a member is as it is.
+    /// Queues an alive broadcast for a node.
     fn announce(&mut self, node: &Node) -> BroadcastId {
         self.broadcasts.queue(Some(&node.name), news_of(node).into())
     }
 
-    /// Announces ourselves with the next incarnation.
+    /// Announces the local node with the next incarnation.
     pub(super) fn announce_self(&mut self, now: Time, d: &mut dyn Delegate) -> BroadcastId {
         self.incarnation = self.incarnation.saturating_add(1);
         let claimed = Node {
@@ -186,7 +187,7 @@ impl Swim {
         self.believe(now, claimed, d)
     }
 
-    /// Contradicts what was said of our incarnation `accused`.
+    /// Refutes a message about the local node by announcing an incarnation above `accused`.
     fn refute(&mut self, accused: u32) {
         self.incarnation = self.incarnation.max(accused).saturating_add(1);
         self.change_health(1);
@@ -197,7 +198,7 @@ impl Swim {
         self.announce(&node);
     }
 
-    /// Somebody says that a member did not answer.
+    /// Handles a suspect message.
     pub(super) fn suspect(&mut self, now: Time, suspect: &Suspect) {
         let Some(known) = self.members.get(suspect.node) else { return };
         if suspect.incarnation < known.incarnation {
@@ -252,7 +253,7 @@ impl Swim {
         d.left(now, node.expect("known above"));
     }
 
-    /// A suspicion may be ripe.
+    /// Declares a suspect member dead if its suspicion has timed out.
     pub(super) fn suspicion_due(&mut self, now: Time, name: &Arc<str>, d: &mut dyn Delegate) {
         let Some(suspicion) = self.suspicions.get(name).filter(|suspicion| suspicion.deadline() <= now) else { return };
         let Some(node) = self.members.get(name) else { return };
@@ -270,7 +271,7 @@ impl Swim {
         self.dead(now, &Dead { incarnation, node: name, from: &self.name.clone() }, d);
     }
 
-    /// Somebody says that a member is dead, or a member says that it leaves.
+    /// Handles a dead message, which is a leave if the member sent it about itself.
     pub(super) fn dead(&mut self, now: Time, dead: &Dead, d: &mut dyn Delegate) {
         let Some(known) = self.members.get(dead.node) else { return };
         if dead.incarnation < known.incarnation {
@@ -298,17 +299,20 @@ impl Swim {
             node.since = now;
         });
         d.left(now, node.expect("known above"));
-        // it has said already that it is elsewhere, and does not say it again to those whom it has met
+        // The member already announced its new address and will not repeat that to nodes it has
+        // contacted.
         if let Some(claimed) = self.moved.remove(&name) {
             self.believe(now, Node { since: now, ..claimed }, d);
         }
     }
 
-    /// Tells a member who takes a living one for dead, because it missed how that one refuted its suspicion, that it lives.
+    /// Sends an alive message to a member that declared a live node dead because it missed the
+    /// refutation.
     ///
-    /// The accused refutes only what is said of its present incarnation, so nobody else would contradict this before the next
-    /// full exchange, which may be a minute away. News that are still on their way get there by themselves; one answer in a
-    /// round of gossip is enough, and keeps forged accusations from having us flood a member.
+    /// A node only refutes messages about its current incarnation, so nothing else would correct
+    /// this before the next push/pull, up to a minute later. No correction is needed while a
+    /// broadcast about the node is queued. Corrections are limited to one per gossip interval, so
+    /// that forged messages cannot make this node flood a member.
     fn set_right(&mut self, now: Time, dead: &Dead) {
         let Some(accused) = self.members.get(dead.node).filter(|node| node.state == State::Alive) else { return };
         let Some(accuser) = self.members.get(dead.from).filter(|node| !node.state.is_gone()) else { return };
@@ -335,7 +339,7 @@ impl Swim {
     }
 }
 
-/// The message that a member lives, as it is known.
+/// Encodes an alive message for a node.
 fn news_of(node: &Node) -> Vec<u8> {
     let address = AddressBytes::new(node.address.ip());
     let alive = Alive {

@@ -1,4 +1,5 @@
-//! A running suspicion: the more members share it, the sooner it is a death (Lifeguard; `spec/gossip.md` 3.7).
+//! Lifeguard suspicion timer, which shortens as more members confirm the suspicion
+//! (`spec/gossip.md` 3.7).
 
 use super::{Time, Timing};
 use std::sync::Arc;
@@ -12,14 +13,15 @@ pub(super) struct Suspicion {
     max: Duration,
     /// Confirmations that bring the timeout down to `min`.
     wanted: usize,
-    /// Who shares it; the first one is its originator and no confirmation.
+    /// The members that reported the suspicion. The first is the originator and does not count as a
+    /// confirmation.
     accusers: Vec<Arc<str>>,
-    /// The member's state change that it belongs to.
+    /// Time of the state change that this suspicion belongs to.
     pub since: Time,
 }
 
 impl Suspicion {
-    /// A suspicion that begins now, in a pool of `n` members.
+    /// Starts a suspicion in a pool of `n` members.
     pub fn new(timing: &Timing, n: usize, now: Time, from: &str) -> Self {
         let min = suspicion_timeout(timing.suspicion_mult, n, timing.probe_interval);
         let wanted = (timing.suspicion_mult as usize).saturating_sub(2);
@@ -34,7 +36,7 @@ impl Suspicion {
         }
     }
 
-    /// Somebody shares it. True when that is news.
+    /// Records a confirmation. Returns whether it is new.
     pub fn confirm(&mut self, from: &str) -> bool {
         let news = self.confirmations() < self.wanted && self.accusers.iter().all(|accuser| **accuser != *from);
         if news {
@@ -43,23 +45,23 @@ impl Suspicion {
         news
     }
 
-    /// When it becomes a death, as it stands.
+    /// Returns when the member will be declared dead, given the confirmations so far.
     pub fn deadline(&self) -> Time {
         self.start + timeout(self.confirmations(), self.wanted, self.min, self.max)
     }
 
-    /// Members that share it besides its originator.
+    /// Returns the number of confirmations, excluding the originator.
     pub fn confirmations(&self) -> usize {
         self.accusers.len() - 1
     }
 
-    /// Fewer members shared it than we had wished for.
+    /// Returns whether there are fewer confirmations than expected.
     pub fn is_degraded(&self) -> bool {
         self.confirmations() < self.wanted
     }
 }
 
-/// Time from the begin of a suspicion to its end, after `confirmations` of `wanted`.
+/// Returns the suspicion timeout after `confirmations` out of `expected_confirmations`.
 pub(super) fn timeout(confirmations: usize, wanted: usize, min: Duration, max: Duration) -> Duration {
     if wanted < 1 {
         return min;
@@ -69,9 +71,9 @@ pub(super) fn timeout(confirmations: usize, wanted: usize, min: Duration, max: D
     Duration::from_millis((1000.0 * seconds).floor().max(0.0) as u64).max(min)
 }
 
-/// Shortest suspicion in a pool of `n` members (`spec/gossip.md` 3.1).
+/// Returns the minimum suspicion timeout for a pool of `n` members (`spec/gossip.md` 3.1).
 pub fn suspicion_timeout(mult: u32, n: usize, probe_interval: Duration) -> Duration {
     let scale = (n.max(1) as f64).log10().max(1.0);
-    // In whole thousandths, as the reference counts.
+    // Truncate to thousandths, as Consul does.
     mult * ((scale * 1000.0) as u32) * probe_interval / 1000
 }

@@ -1,24 +1,24 @@
-//! What is due when.
+//! The timer queue of the SWIM state machine.
 
 use super::Time;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-/// Something to do at a time. Who handles one looks whether it still means something.
+/// A scheduled action. Its handler checks whether it is still relevant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Timer {
     /// Start the next probe.
     Probe,
-    /// The direct answer to a probe is late.
+    /// A direct probe timed out.
     ProbeLate(u32),
-    /// A probe is over.
+    /// A probe reached its deadline.
     ProbeOver(u32),
-    /// A ping for somebody else was not answered.
+    /// A ping sent on behalf of another member timed out.
     Relay(u32),
-    /// A full exchange.
+    /// Start the next push/pull.
     PushPull,
-    /// A suspicion may be ripe.
+    /// A suspicion may have timed out.
     Suspicion(Arc<str>),
 }
 
@@ -41,7 +41,7 @@ impl PartialOrd for Entry {
     }
 }
 
-/// A queue of timers; those of the same time come in the order in which they were set.
+/// A queue of timers. Timers with the same deadline fire in insertion order.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     heap: BinaryHeap<Reverse<Entry>>,
@@ -54,18 +54,18 @@ impl Timers {
         self.heap.push(Reverse(Entry { at, order: self.order, timer }));
     }
 
-    /// Takes back those of a probe that has its answer: an idle member would wake for nothing.
+    /// Cancels the timers of an acked probe, so that an idle node does not wake up needlessly.
     pub fn cancel_probe(&mut self, seq: u32) {
         self.heap
             .retain(|Reverse(entry)| !matches!(entry.timer, Timer::ProbeLate(of) | Timer::ProbeOver(of) if of == seq));
     }
 
-    /// When the next one is due.
+    /// Returns the earliest deadline.
     pub fn next(&self) -> Time {
         self.heap.peek().map_or(Time::MAX, |Reverse(entry)| entry.at)
     }
 
-    /// The next one that is due, with the time for which it was set.
+    /// Removes and returns the next due timer with its deadline.
     pub fn pop(&mut self, now: Time) -> Option<(Time, Timer)> {
         if self.next() > now {
             return None;

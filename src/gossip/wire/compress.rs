@@ -1,10 +1,11 @@
-//! LZW as Go's `compress/lzw` has it: least significant bit first, literals of 8 bits (`spec/gossip.md` 2.4).
+//! LZW compression compatible with Go's `compress/lzw`: LSB first, 8-bit literals (`spec/gossip.md`
+//! 2.4).
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, kind};
 use weezl::{BitOrder, LzwStatus, decode::Decoder, encode::Encoder};
 
-/// Wraps a message as a compressed one.
+/// Wraps a message in a compressed message.
 pub fn compress(plain: &[u8]) -> Vec<u8> {
     let packed = lzw(plain);
     let mut out = Vec::with_capacity(packed.len() + 20);
@@ -13,12 +14,12 @@ pub fn compress(plain: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Unpacks the body of a compressed message (without its type byte) to at most `limit` bytes.
+/// Decompresses the body of a compressed message (without its type byte) to at most `limit` bytes.
 pub fn decompress(body: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     unlzw(compressed_content(&mut Reader::new(body))?, limit)
 }
 
-/// The packed bytes in the body of a compressed message.
+/// Returns the compressed bytes from the body of a compressed message.
 pub(super) fn compressed_content<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], Error> {
     let (mut algorithm, mut packed) = (0u8, &[][..]);
     reader.fields(|key, reader| {
@@ -55,7 +56,7 @@ pub(super) fn unlzw(mut packed: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
         }
         match step.status.map_err(|_| Error::Malformed("invalid LZW code"))? {
             LzwStatus::Done => break,
-            LzwStatus::NoProgress => return Err(Error::Malformed("compressed data is cut short")),
+            LzwStatus::NoProgress => return Err(Error::Malformed("compressed data is truncated")),
             LzwStatus::Ok => {}
         }
     }

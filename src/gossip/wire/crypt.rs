@@ -23,14 +23,14 @@ enum Algorithm {
     Aes256(Aes256Gcm),
 }
 
-/// A key, ready for use.
+/// An AES-GCM cipher for one gossip key.
 pub struct Cipher {
     key: Vec<u8>,
     algorithm: Box<Algorithm>,
 }
 
 impl Cipher {
-    /// A key of 16, 24 or 32 bytes; `None` for other sizes.
+    /// Creates a cipher from a key of 16, 24 or 32 bytes. Returns `None` for other sizes.
     pub fn new(key: &[u8]) -> Option<Self> {
         let algorithm = match key.len() {
             16 => Algorithm::Aes128(Aes128Gcm::new_from_slice(key).ok()?),
@@ -41,12 +41,12 @@ impl Cipher {
         Some(Cipher { key: key.to_vec(), algorithm: Box::new(algorithm) })
     }
 
-    /// The raw key.
+    /// Returns the raw key.
     pub fn key(&self) -> &[u8] {
         &self.key
     }
 
-    /// Appends a block of version 1 around `plain`, with a random nonce.
+    /// Encrypts `plain` with a random nonce and appends it as a version 1 block.
     pub fn seal(&self, plain: &[u8], associated: &[u8], out: &mut Vec<u8>) {
         let mut nonce = [0; NONCE];
         tribune_env::rng().fill_bytes(&mut nonce);
@@ -80,7 +80,7 @@ impl Cipher {
         out.extend(tag.expect("messages are far below the limit of the cipher"));
     }
 
-    /// Opens a block; `None` when this is not its key.
+    /// Decrypts a block. Returns `None` if authentication fails.
     fn open(&self, block: &[u8], associated: &[u8]) -> Option<Vec<u8>> {
         let nonce = GenericArray::from_slice(&block[1..HEAD]);
         let (text, tag) = block[HEAD..].split_at(block.len() - OVERHEAD);
@@ -95,7 +95,7 @@ impl Cipher {
     }
 }
 
-/// Opens a block with the first key that fits.
+/// Decrypts a block with the first key that authenticates it.
 pub fn open(ciphers: &[std::sync::Arc<Cipher>], block: &[u8], associated: &[u8]) -> Result<Vec<u8>, Error> {
     let version = *block.first().ok_or(Error::Short)?;
     let shortest = match version {

@@ -1,38 +1,41 @@
-//! The layers around a message, outside in (`spec/gossip.md` 2.6): label, encryption, checksum, compression.
+//! The framing layers around a message, outermost first: label, encryption, checksum, compression
+//! (`spec/gossip.md` 2.6).
 
 use super::{Cipher, Error, MAX_PACKET, Message, StreamReader, compress, crypt, kind};
 use crate::keyring::Keyring;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// How messages are wrapped and unwrapped. Cheap to clone: transports keep one and do the heavy work on their own task.
+/// Settings for sealing and opening messages. Cheap to clone, so that stream tasks can do the
+/// expensive work themselves.
 #[derive(Clone, Debug)]
 pub struct Layers {
-    /// Keys; `None` without encryption.
+    /// The keyring, or `None` without encryption.
     pub keyring: Option<Arc<Keyring>>,
-    /// Refuse plaintext although we hold keys.
+    /// Whether to reject plaintext when a keyring is set.
     pub verify_incoming: bool,
-    /// Encrypt when we hold keys.
+    /// Whether to encrypt when a keyring is set.
     pub verify_outgoing: bool,
-    /// Compress.
+    /// Whether to compress outgoing messages.
     pub compression: bool,
     /// Label of the pool; empty for none.
     pub label: Arc<str>,
 }
 
 impl Layers {
-    /// No compression, no encryption, no label.
+    /// Returns layers without compression, encryption or a label.
     pub fn plain() -> Self {
         Layers { keyring: None, verify_incoming: true, verify_outgoing: true, compression: false, label: "".into() }
     }
 
-    /// Bytes that wrapping adds to a packet at most.
+    /// Returns the bytes that the label and encryption add to a packet.
     pub fn packet_overhead(&self) -> usize {
         let label = if self.label.is_empty() { 0 } else { 2 + self.label.len() };
         label + if self.verify_outgoing && self.keyring.is_some() { crypt::OVERHEAD } else { 0 }
     }
 
-    /// Wraps a message or compound as a datagram. `checksum`: the receiver understands one.
+    /// Seals a message or compound message as a datagram. Set `checksum` if the receiver supports
+    /// checksums.
     pub fn seal_packet(&self, message: &[u8], checksum: bool) -> Vec<u8> {
         let packed = self.compression.then(|| compress(message)).filter(|packed| packed.len() < message.len());
         let message = packed.as_deref().unwrap_or(message);
@@ -59,8 +62,8 @@ impl Layers {
         out
     }
 
-    /// Unwraps a datagram up to its checksum: label, encryption, checksum. What is left is a message, perhaps a compound
-    /// or a compressed one.
+    /// Removes the label, encryption and checksum from a datagram. The result may still be a
+    /// compound or compressed message.
     pub fn open_packet<'a>(&self, datagram: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
         if datagram.len() > MAX_PACKET {
             return Err(Error::TooLong { what: "packet", size: datagram.len(), limit: MAX_PACKET });
@@ -90,7 +93,7 @@ impl Layers {
         })
     }
 
-    /// Wraps a message as the bytes of a stream. `dialing`: we opened the stream.
+    /// Seals a message for a stream. `dialing` is true on the side that opened the stream.
     pub fn seal_stream(&self, message: &[u8], dialing: bool) -> Vec<u8> {
         let packed = self.compression.then(|| compress(message));
         let message = packed.as_deref().unwrap_or(message);
@@ -109,18 +112,19 @@ impl Layers {
         out
     }
 
-    /// A reader for one message of a stream. `dialing`: we opened the stream.
+    /// Returns a reader for one stream message. `dialing` is true on the side that opened the
+    /// stream.
     pub fn stream_reader(&self, dialing: bool) -> StreamReader {
         StreamReader::new(self.clone(), dialing)
     }
 
-    /// Opens the block behind the head of an encrypted stream.
+    /// Decrypts the block that follows the header of an encrypted stream.
     pub(super) fn open_stream(&self, head: [u8; STREAM_HEAD], block: &[u8]) -> Result<Vec<u8>, Error> {
         let keyring = self.keyring.as_ref().ok_or(Error::Encrypted)?;
         crypt::open(&keyring.ciphers(), block, &self.stream_associated(head))
     }
 
-    /// The bytes behind the label, if the label is ours; `None` while it is cut short.
+    /// Checks the label and returns the bytes after it, or `None` if the label is incomplete.
     pub(super) fn strip_label<'a>(&self, bytes: &'a [u8]) -> Result<Option<&'a [u8]>, Error> {
         match bytes {
             [kind::LABEL, 0, ..] => Err(Error::Label),
@@ -144,9 +148,9 @@ impl Layers {
     }
 }
 
-/// Type byte and sum of a checked packet.
+/// Size of the checksum header: a type byte and a CRC-32.
 const CHECKSUM: usize = 5;
-/// Type byte and length of an encrypted stream.
+/// Size of an encrypted stream's header: a type byte and a length.
 pub(super) const STREAM_HEAD: usize = 5;
 
 fn put_checksum(message: &[u8], out: &mut Vec<u8>) {
@@ -159,7 +163,7 @@ fn stream_head(block: usize) -> [u8; STREAM_HEAD] {
     [kind::ENCRYPT, a, b, c, d]
 }
 
-/// Does this look like a message that nobody encrypted?
+/// Returns whether `content` looks like an unencrypted message.
 fn is_plain(content: &[u8]) -> bool {
     matches!(content.first(), Some(2..=kind::ERR)) || Message::decode(content).is_ok()
 }

@@ -1,4 +1,5 @@
-//! The small messages (`spec/gossip.md` 2.2). Each struct borrows from the bytes it was decoded from.
+//! The memberlist packet messages (`spec/gossip.md` 2.2). Each struct borrows from the bytes it was
+//! decoded from.
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, kind};
@@ -12,91 +13,91 @@ macro_rules! plain_struct {
 }
 
 plain_struct! {
-    /// Are you there?
+    /// A direct probe.
     Ping<'a> {
-        /// Number to answer with.
+        /// Sequence number to echo in the ack.
         seq: u32,
-        /// For whom; empty for whoever gets it.
+        /// Name of the target node. Empty matches any receiver.
         node: &'a str,
-        /// Where the answer goes; empty for where the packet came from.
+        /// Address to send the ack to. If empty, the packet's source address is used.
         source_address: &'a [u8],
-        /// Port for the answer.
+        /// Port to send the ack to.
         source_port: u16,
-        /// Who asks.
+        /// Name of the sender.
         source_node: &'a str,
     }
-    /// Ping somebody for me.
+    /// A request to probe another node on the sender's behalf.
     IndirectPing<'a> {
-        /// Number to answer with.
+        /// Sequence number to echo in the ack or nack.
         seq: u32,
-        /// Address of the one to ping.
+        /// Address of the target node.
         target: &'a [u8],
-        /// Its port; 0 for the usual one.
+        /// Port of the target node, or 0 for the default.
         port: u16,
-        /// Its name.
+        /// Name of the target node.
         node: &'a str,
-        /// Answer also when it does not.
+        /// Whether to send a nack if the target does not respond.
         nack: bool,
-        /// Where the answer goes; empty for where the packet came from.
+        /// Address to send the reply to. If empty, the packet's source address is used.
         source_address: &'a [u8],
-        /// Port for the answer.
+        /// Port to send the reply to.
         source_port: u16,
-        /// Who asks.
+        /// Name of the sender.
         source_node: &'a str,
     }
-    /// I am here.
+    /// The response to a ping.
     Ack<'a> {
-        /// Number of the ping.
+        /// Sequence number of the ping.
         seq: u32,
-        /// For the layer above.
+        /// Payload for the delegate.
         payload: &'a [u8],
     }
-    /// The one that you asked me to ping did not answer.
+    /// Reports that the target of an indirect ping did not respond.
     Nack {
-        /// Number of the ping.
+        /// Sequence number of the indirect ping.
         seq: u32,
     }
-    /// A member did not answer.
+    /// Announces that a member failed a probe.
     Suspect<'a> {
-        /// The incarnation that did not.
+        /// The suspected incarnation.
         incarnation: u32,
-        /// The member.
+        /// Name of the suspected member.
         node: &'a str,
-        /// Who says so.
+        /// Name of the node that suspects it.
         from: &'a str,
     }
-    /// A member is there.
+    /// Announces that a member is alive.
     Alive<'a> {
-        /// Its incarnation.
+        /// The member's incarnation number.
         incarnation: u32,
-        /// Its name.
+        /// The member's name.
         node: &'a str,
-        /// Its address.
+        /// The member's IP address.
         address: &'a [u8],
-        /// Its port.
+        /// The member's port.
         port: u16,
-        /// Its meta data.
+        /// The member's metadata.
         meta: &'a [u8],
-        /// Its versions.
+        /// The member's protocol versions.
         versions: &'a [u8],
     }
-    /// A member is dead, or left when it says so itself.
+    /// Announces that a member is dead, or that it left if `from` equals `node`.
     Dead<'a> {
         /// The incarnation that died.
         incarnation: u32,
-        /// The member.
+        /// Name of the dead member.
         node: &'a str,
-        /// Who says so.
+        /// Name of the node that declared it dead.
         from: &'a str,
     }
-    /// The other side of a stream could not use what we sent.
+    /// An error response on a stream.
     Failure<'a> {
-        /// Why.
+        /// The error message.
         error: &'a str,
     }
 }
 
-/// A message of a packet that is not itself a container.
+/// A packet message other than a compound or compressed message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<'a> {
     /// Type 0.
@@ -111,7 +112,7 @@ pub enum Message<'a> {
     Alive(Alive<'a>),
     /// Type 5.
     Dead(Dead<'a>),
-    /// Type 8: bytes for the layer above.
+    /// Type 8: a payload for the delegate.
     User(&'a [u8]),
     /// Type 11.
     Nack(Nack),
@@ -120,7 +121,7 @@ pub enum Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Decodes a message with its type byte. Bytes behind it are ignored, as the reference does.
+    /// Decodes a message, including its type byte. Trailing bytes are ignored, as in Consul.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Error> {
         let (&first, body) = bytes.split_first().ok_or(Error::Short)?;
         let mut reader = Reader::new(body);
@@ -138,7 +139,7 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// Encodes with the type byte.
+    /// Encodes the message, including its type byte.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(96);
         match self {
@@ -192,7 +193,7 @@ impl<'a> Message<'a> {
     }
 }
 
-/// Fields that say where an answer goes; each is left out when it says nothing.
+/// Writes the reply address fields, omitting those that are empty.
 fn write_source(to: &mut Writer, address: &[u8], node: &str, port: u16) {
     if !address.is_empty() {
         to.str("SourceAddr").raw(address);
@@ -210,7 +211,7 @@ fn write_accusation(out: &mut Vec<u8>, incarnation: u32, node: &str, from: &str)
     to.map(3).str("From").str(from).str("Incarnation").uint(incarnation.into()).str("Node").str(node);
 }
 
-/// `read` of a struct: the wire's name of each field and how it is read.
+/// Generates `read` for each struct from the wire name and reader method of each field.
 macro_rules! readable {
     ($($name:ident$(<$life:lifetime>)? { $($key:literal $field:ident $how:ident,)* })*) => {$(
         impl<'a> $name$(<$life>)? {
@@ -282,7 +283,8 @@ pub fn compound<T: AsRef<[u8]>>(messages: &[T]) -> Vec<Vec<u8>> {
     messages.chunks(255).map(pack).collect()
 }
 
-/// The parts of a compound without its type byte; a part that is cut short ends it.
+/// Splits the body of a compound message (without its type byte) into parts, stopping at a
+/// truncated part.
 pub fn compound_parts(body: &[u8]) -> Result<impl Iterator<Item = &[u8]>, Error> {
     let (&count, rest) = body.split_first().ok_or(Error::Short)?;
     let (lengths, mut content) = rest.split_at_checked(2 * usize::from(count)).ok_or(Error::Short)?;

@@ -1,7 +1,8 @@
-//! Packets and streams as bytes (`spec/gossip.md` 1, 2): messages, compound packets, compression, checksum, encryption.
+//! The memberlist wire format (`spec/gossip.md` 1, 2): messages, compound packets, compression,
+//! checksums and encryption.
 //!
-//! Whatever arrives is bounded before it is decoded: lengths, counts, nesting, and the size of what a compressed message
-//! unpacks to.
+//! All input is untrusted. Lengths, counts, nesting depth and decompressed size are limited before
+//! decoding.
 
 mod compress;
 mod crypt;
@@ -40,66 +41,66 @@ pub mod kind {
     pub const LABEL: u8 = 244;
 }
 
-/// Largest datagram.
+/// Maximum size of a datagram in bytes.
 pub const MAX_PACKET: usize = 65_536;
-/// Most bytes that one packet may unpack to, all its compressed parts together.
+/// Maximum total decompressed size of one packet in bytes.
 pub const MAX_PACKET_CONTENT: usize = 262_144;
-/// Deepest nesting of compound and compressed messages in a packet.
+/// Maximum nesting depth of compound and compressed messages in a packet.
 pub const MAX_NESTING: usize = 4;
-/// Largest encrypted block and largest user state of a stream.
+/// Maximum size in bytes of a stream's encrypted block, and of its user state.
 pub const MAX_STREAM: usize = 20 << 20;
-/// Most bytes that a compressed stream may unpack to.
+/// Maximum decompressed size of a stream in bytes.
 pub const MAX_STREAM_CONTENT: usize = 40 << 20;
-/// Most members in one push/pull.
+/// Maximum number of members in one push/pull.
 pub const MAX_PUSH_PULL_NODES: usize = 1_048_576;
-/// Longest name of a member.
+/// Maximum length of a member's name in bytes.
 pub const MAX_NAME: usize = 512;
-/// Longest meta data of a member.
+/// Maximum size of a member's metadata in bytes.
 pub const MAX_META: usize = 512;
 
-/// Why bytes from the network are refused. The texts of the stream variants are what peers are told.
+/// Invalid input from the network. For stream errors, the message is sent to the peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// More bytes are needed.
-    #[error("message is cut short")]
+    #[error("message is truncated")]
     Short,
-    /// Not what the format says.
+    /// The input does not follow the format.
     #[error("{0}")]
     Malformed(&'static str),
-    /// Compound or compressed messages in each other, more than are looked at.
+    /// Compound or compressed messages are nested beyond the limit.
     #[error("messages are nested too deeply")]
     Nested,
-    /// A message type that nobody knows here.
+    /// The message type is unknown.
     #[error("message type ({0}) not supported")]
     UnknownType(u8),
     /// The checksum of a packet does not match.
     #[error("packet failed its checksum")]
     Checksum,
-    /// Longer than allowed.
+    /// A size limit was exceeded.
     #[error("{what} of {size} bytes exceeds the limit of {limit}")]
     TooLong {
-        /// What is too long.
+        /// The item that is too large.
         what: &'static str,
-        /// Its size.
+        /// The actual size.
         size: usize,
-        /// What is allowed.
+        /// The maximum size.
         limit: usize,
     },
-    /// Encrypted, but we have no keys.
+    /// The input is encrypted, but no keyring is configured.
     #[error("Remote state is encrypted and encryption is not configured")]
     Encrypted,
-    /// Not encrypted, but we insist.
+    /// The input is not encrypted, but encryption is required.
     #[error("Encryption is configured but remote state is not encrypted")]
     Plaintext,
-    /// None of our keys opens it.
+    /// No installed key decrypts the input.
     #[error("No installed keys could decrypt the message")]
     WrongKey,
-    /// The label of another pool, or one at all.
+    /// The label is missing, unexpected, or belongs to another pool.
     #[error("discarding message with an unexpected label")]
     Label,
 }
 
-/// An address as the wire has it: 4 bytes for IPv4 also when mapped, else 16.
+/// An IP address in wire form: 4 bytes for IPv4 (including IPv4-mapped addresses), otherwise 16.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct AddressBytes {
     bytes: [u8; 16],
@@ -107,7 +108,7 @@ pub struct AddressBytes {
 }
 
 impl AddressBytes {
-    /// Encodes.
+    /// Encodes an IP address.
     pub fn new(ip: IpAddr) -> Self {
         let mut bytes = [0; 16];
         let len = match ip.to_canonical() {
@@ -123,7 +124,7 @@ impl AddressBytes {
         AddressBytes { bytes, len }
     }
 
-    /// The bytes.
+    /// Returns the encoded bytes.
     pub fn as_slice(&self) -> &[u8] {
         &self.bytes[..self.len]
     }

@@ -1,4 +1,5 @@
-//! Reading and writing of the codec (`spec/gossip.md` 1), by hand: the messages are few and their decoding is hot.
+//! A minimal MessagePack reader and writer (`spec/gossip.md` 1). It is handwritten because there
+//! are few message types and decoding them is a hot path.
 
 use super::Error;
 
@@ -6,19 +7,19 @@ use super::Error;
 pub struct Writer<'a>(pub &'a mut Vec<u8>);
 
 impl Writer<'_> {
-    /// Begin of a map of `fields` fields; keys in ascending order follow.
+    /// Starts a map with `fields` entries. Keys must follow in ascending order.
     pub fn map(&mut self, fields: usize) -> &mut Self {
         debug_assert!(fields < 16, "the maps of the protocol are small");
         self.0.push(0x80 | fields as u8);
         self
     }
 
-    /// A text.
+    /// Writes a string.
     pub fn str(&mut self, value: &str) -> &mut Self {
         self.raw(value.as_bytes())
     }
 
-    /// Bytes, in the same family as texts.
+    /// Writes bytes using the string format family.
     pub fn raw(&mut self, value: &[u8]) -> &mut Self {
         match value.len() {
             len @ 0..32 => self.0.push(0xa0 | len as u8),
@@ -35,7 +36,7 @@ impl Writer<'_> {
         self
     }
 
-    /// Bytes, nil when empty.
+    /// Writes bytes, or nil if they are empty.
     pub fn raw_or_nil(&mut self, value: &[u8]) -> &mut Self {
         if value.is_empty() {
             self.0.push(0xc0);
@@ -44,7 +45,7 @@ impl Writer<'_> {
         self.raw(value)
     }
 
-    /// A number, as short as it can be.
+    /// Writes an unsigned integer in its shortest encoding.
     pub fn uint(&mut self, value: u64) -> &mut Self {
         match value {
             0..0x80 => self.0.push(value as u8),
@@ -65,7 +66,7 @@ impl Writer<'_> {
         self
     }
 
-    /// A truth value.
+    /// Writes a boolean.
     pub fn bool(&mut self, value: bool) -> &mut Self {
         self.0.push(0xc2 | u8::from(value));
         self
@@ -78,7 +79,7 @@ pub struct Reader<'a> {
     position: usize,
 }
 
-/// What a marker says.
+/// A decoded MessagePack type marker.
 enum Marker {
     Nil,
     Bool(bool),
@@ -94,23 +95,23 @@ enum Marker {
 const INVALID: Error = Error::Malformed("invalid value");
 
 impl<'a> Reader<'a> {
-    /// Reads from the begin of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Reader { bytes, position: 0 }
     }
 
-    /// Bytes read.
+    /// Returns the number of bytes read.
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// What was not read yet.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         &self.bytes[self.position..]
     }
 
-    /// Calls `field` for each entry of a map (nil counts as an empty one) with its key; `field` returns false for keys that
-    /// it does not know, whose values are skipped then.
+    /// Reads a map (nil counts as empty) and calls `field` with each key. If `field` returns
+    /// `false`, the key is unknown and its value is skipped.
     pub fn fields(&mut self, mut field: impl FnMut(&[u8], &mut Self) -> Result<bool, Error>) -> Result<(), Error> {
         let count = match self.marker()? {
             Marker::Nil => 0,
@@ -132,26 +133,26 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// A text; not from the binary family, as the reference has it.
+    /// Reads a UTF-8 string. As in Consul, the binary format family is not accepted.
     pub fn str(&mut self) -> Result<&'a str, Error> {
-        std::str::from_utf8(self.text()?).map_err(|_| Error::Malformed("text is not UTF-8"))
+        std::str::from_utf8(self.text()?).map_err(|_| Error::Malformed("string is not UTF-8"))
     }
 
-    /// A text in whatever encoding.
+    /// Reads a string without validating its encoding.
     pub fn text(&mut self) -> Result<&'a [u8], Error> {
         match self.marker()? {
             Marker::Nil => Ok(&[]),
             Marker::Text(len) => self.take(len),
-            _ => Err(Error::Malformed("expected a text")),
+            _ => Err(Error::Malformed("expected a string")),
         }
     }
 
-    /// Bytes.
+    /// Reads a string or binary value as bytes.
     pub fn raw(&mut self) -> Result<&'a [u8], Error> {
         self.raw_value()
     }
 
-    /// A number that fits.
+    /// Reads an integer that fits in `T`.
     pub fn int<T: TryFrom<i128>>(&mut self) -> Result<T, Error> {
         let value = match self.marker()? {
             Marker::Nil => 0,
@@ -161,17 +162,18 @@ impl<'a> Reader<'a> {
         T::try_from(value).map_err(|_| Error::Malformed("number out of range"))
     }
 
-    /// A truth value.
+    /// Reads a boolean.
     pub fn bool(&mut self) -> Result<bool, Error> {
         match self.marker()? {
             Marker::Nil | Marker::Int(0) => Ok(false),
             Marker::Int(1) => Ok(true),
             Marker::Bool(value) => Ok(value),
-            _ => Err(Error::Malformed("expected a truth value")),
+            _ => Err(Error::Malformed("expected a boolean")),
         }
     }
 
-    /// Skips a value without recursion: the count of values still to come is all the state there is.
+    /// Skips one value. It counts pending values instead of recursing, so nesting cannot overflow
+    /// the stack.
     pub fn skip(&mut self) -> Result<(), Error> {
         let mut pending = 1u64;
         while pending > 0 {

@@ -1,4 +1,5 @@
-//! Streams: one message each way (`spec/gossip.md` 2.9).
+//! Encoding and incremental decoding of stream messages. A stream carries one message each way
+//! (`spec/gossip.md` 2.9).
 
 use super::compress::{compressed_content, unlzw};
 use super::layers::STREAM_HEAD;
@@ -8,25 +9,25 @@ use super::{AddressBytes, Error, Layers, MAX_PUSH_PULL_NODES, MAX_STREAM, MAX_ST
 use crate::swim::Node;
 use bytes::Bytes;
 
-/// Longest header or member row; a real one has some hundred bytes.
+/// Maximum size in bytes of a header or member row. Real ones have a few hundred.
 const MAX_ROW: usize = 64 << 10;
 
-/// A member's row in a full exchange.
+/// One member's row in a push/pull.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member<'a> {
-    /// Name, in whatever encoding.
+    /// The name, which need not be valid UTF-8.
     pub name: &'a [u8],
     /// Address of 4 or 16 bytes.
     pub address: &'a [u8],
-    /// Port; 0 for the usual one.
+    /// The port, or 0 for the default.
     pub port: u16,
-    /// Meta data.
+    /// Node metadata.
     pub meta: &'a [u8],
-    /// Incarnation.
+    /// Incarnation number.
     pub incarnation: u32,
     /// State code.
     pub state: i64,
-    /// Versions.
+    /// Protocol versions.
     pub versions: &'a [u8],
 }
 
@@ -50,36 +51,36 @@ impl<'a> Member<'a> {
     }
 }
 
-/// The state of one side in a full exchange. Rows stay encoded until they are asked for, so that a big state costs no
-/// more than its bytes.
+/// One side's state in a push/pull. Rows are decoded on demand, so a large state takes no more
+/// memory than its encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushPull {
     /// The dialing side joins the pool with this exchange.
     pub join: bool,
     count: usize,
     rows: Bytes,
-    /// State of the layer above.
+    /// The delegate's state.
     pub user: Bytes,
 }
 
 impl PushPull {
-    /// Bytes of the members' rows.
+    /// Returns the size of the encoded member rows in bytes.
     pub fn rows_len(&self) -> usize {
         self.rows.len()
     }
 
-    /// The members.
+    /// Decodes the members.
     pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
         let mut reader = Reader::new(&self.rows);
         (0..self.count).map(move |_| Member::read(&mut reader).expect("rows were checked while they arrived"))
     }
 
-    /// How many members there are.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// There are none.
+    /// Returns whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -88,42 +89,42 @@ impl PushPull {
 /// A complete message of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamMessage {
-    /// Full state.
+    /// A push/pull state.
     PushPull(PushPull),
-    /// A ping; `node` is whom it is meant for.
+    /// A TCP ping.
     Ping {
-        /// Number to answer with.
+        /// Sequence number to echo in the ack.
         seq: u32,
-        /// For whom.
+        /// Name of the target node.
         node: String,
     },
-    /// The answer to a ping.
+    /// The response to a TCP ping.
     Ack {
-        /// Number of the ping.
+        /// Sequence number of the ping.
         seq: u32,
     },
     /// A user message.
     User(Bytes),
-    /// The other side could not use what we sent.
+    /// An error response from the peer.
     Failure(String),
 }
 
 /// Reads one message from a stream as its bytes arrive.
 ///
-/// Feed it with [`StreamReader::read`] until it returns a message. It never holds more than the limits of the format allow,
-/// and looks at a byte once, however small the pieces are in which it arrives.
+/// Call [`StreamReader::read`] until it returns a message. Memory use is bounded by the format's
+/// limits, and parsed rows are not scanned again, however small the chunks are.
 pub struct StreamReader {
     layers: Layers,
     dialing: bool,
     stage: Stage,
     buffer: Vec<u8>,
-    /// `buffer` is all there will be: it was decrypted or unpacked.
+    /// Whether `buffer` holds the whole message, because it was decrypted or decompressed.
     complete: bool,
-    /// Parsing again makes sense once the buffer holds this much.
+    /// Minimum buffer length before parsing is retried.
     needed: usize,
 }
 
-/// What comes next.
+/// The part of the stream that the reader expects next.
 #[derive(Clone, Copy)]
 enum Stage {
     Label,
@@ -132,7 +133,7 @@ enum Stage {
         packed: bool,
     },
     Header(u8),
-    /// Rows of a full exchange, or the bytes of a user message.
+    /// The rows of a push/pull, or the bytes of a user message.
     Body(Body),
     Done,
 }
@@ -157,8 +158,8 @@ impl StreamReader {
         StreamReader { layers, dialing, stage, buffer: Vec::new(), complete: false, needed: 0 }
     }
 
-    /// Takes the next bytes (any number). `Ok(None)`: more are needed. After a message or an error the stream is done;
-    /// bytes behind the message are ignored.
+    /// Consumes the next chunk and returns `Ok(None)` if more input is needed. After a message or
+    /// an error, further input is ignored.
     pub fn read(&mut self, bytes: &[u8]) -> Result<Option<StreamMessage>, Error> {
         if matches!(self.stage, Stage::Done) {
             return Ok(None);
@@ -246,7 +247,8 @@ impl StreamReader {
                 let mut reader = Reader::new(body);
                 let content = compressed_content(&mut reader);
                 if content == Err(Error::Short) {
-                    // The packed bytes are the one long value; what else is there must be short.
+                    // Only the compressed payload may be large; everything before it must fit the
+                    // row limit.
                     self.needed = self.buffer.len() + 1;
                     return Err(check_row(reader.position()));
                 }
@@ -325,14 +327,14 @@ impl StreamReader {
         Ok(Some(StreamMessage::PushPull(PushPull { join: body.join, count: body.count, rows, user })))
     }
 
-    /// The buffer was replaced by what it contained.
+    /// Marks the buffer as complete after it was decrypted or decompressed.
     fn finish_buffer(&mut self) {
         self.complete = true;
         self.needed = 0;
     }
 }
 
-/// What it means that a value is incomplete after so many bytes.
+/// Returns the error for a value that is still incomplete after `size` bytes.
 fn check_row(size: usize) -> Error {
     if size > MAX_ROW { Error::TooLong { what: "header or member", size, limit: MAX_ROW } } else { Error::Short }
 }
@@ -342,7 +344,7 @@ fn bounded(what: &'static str, value: i64, limit: usize) -> Result<usize, Error>
     if size > limit { Err(Error::TooLong { what, size, limit }) } else { Ok(size) }
 }
 
-/// Encodes our side of a full exchange (unwrapped; [`Layers::seal_stream`] follows).
+/// Encodes the local state for a push/pull. The result still needs [`Layers::seal_stream`].
 pub fn push_pull<'a>(join: bool, members: impl ExactSizeIterator<Item = &'a Node>, user: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(128 * members.len() + user.len() + 64);
     out.push(kind::PUSH_PULL);
@@ -359,7 +361,7 @@ pub fn push_pull<'a>(join: bool, members: impl ExactSizeIterator<Item = &'a Node
     out
 }
 
-/// Encodes a user message for a stream (unwrapped).
+/// Encodes an unsealed user message for a stream.
 pub fn user_stream(message: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(message.len() + 32);
     out.push(kind::USER);

@@ -29,7 +29,8 @@ fn layers_for(vector: &Value) -> Layers {
     Layers { keyring, label: text(vector, "label").into(), ..Layers::plain() }
 }
 
-/// The kinds of a packet's messages as the vectors write them: `compress>compound[ping,alive]`.
+/// Describes a packet's message types in the vectors' notation, such as
+/// `compress>compound[ping,alive]`.
 fn shape(message: &[u8]) -> String {
     match message {
         [kind::COMPOUND, body @ ..] => {
@@ -58,7 +59,7 @@ fn shape(message: &[u8]) -> String {
     }
 }
 
-/// The same from the decoded form of a vector, without the layers that [`Layers`] takes off.
+/// Returns the [`shape`] of a vector's decoded form, without the layers that [`Layers`] removes.
 fn wanted_shape(decoded: &Value) -> String {
     let inner = || wanted_shape(&decoded["inner"]);
     match decoded["name"].as_str() {
@@ -129,7 +130,7 @@ fn check_fields(message: &[u8], decoded: &Value) {
     }
 }
 
-/// The decoded form below checksum and encryption.
+/// Returns the decoded form inside the checksum and encryption layers.
 fn below_layers(mut decoded: &Value) -> &Value {
     while matches!(decoded["name"].as_str(), None | Some("hasCrc")) {
         decoded = &decoded["inner"];
@@ -208,7 +209,7 @@ fn check_stream(message: &StreamMessage, decoded: &Value) {
             let wanted: Vec<&str> =
                 decoded["nodes"].as_array().expect("nodes").iter().map(|node| text(node, "Name")).collect();
             assert_eq!(nodes.iter().map(|node| &*node.name).collect::<Vec<_>>(), wanted);
-            // The codec gives the recorded bytes again: what we read from our own encoding is the same.
+            // Re-encoding the state and reading it back must give the same message.
             let again = push_pull(state.join, nodes.iter(), &state.user);
             let again = read_stream(&Layers::plain(), &again, 50).expect("ours").expect("whole");
             assert_eq!(&again, message);
@@ -258,7 +259,7 @@ fn recorded_lzw_is_unpacked_and_reproduced() {
         let (Some(packed), Some(plain)) = (vector["lzw_hex"].as_str(), vector["input_hex"].as_str()) else { continue };
         let (packed, plain) = (unhex(packed), unhex(plain));
         assert_eq!(compress::unlzw(&packed, plain.len()), Ok(plain.clone()), "{}", text(vector, "name"));
-        // Older writers do not begin with a clear code; we do, as newer ones.
+        // Older encoders do not start with a clear code. Tribune does, like newer ones.
         if vector.get("lzw_sha256").is_some() {
             assert_eq!(compress::lzw(&plain), packed, "{}", text(vector, "name"));
         }
@@ -326,7 +327,7 @@ fn strangers_are_told_apart() {
     assert_eq!(lax.open_packet(&open.seal_packet(&ping, false)).expect("tolerated"), ping);
 
     let refusal = |to: &Layers, from: &Layers| {
-        read_stream(to, &from.seal_stream(&ping, true), 4).expect_err("refused").to_string()
+        read_stream(to, &from.seal_stream(&ping, true), 4).expect_err("rejected").to_string()
     };
     assert_eq!(refusal(&ours, &theirs), "No installed keys could decrypt the message");
     assert_eq!(refusal(&ours, &open), "Encryption is configured but remote state is not encrypted");
@@ -334,24 +335,24 @@ fn strangers_are_told_apart() {
     assert!(read_stream(&lax, &open.seal_stream(&ping, true), 4).expect("tolerated").is_some());
 }
 
-/// Bytes of stimuli and what decoding them says.
 #[test]
 fn malformed_messages_are_refused_with_a_reason() {
     let cases: [(&str, Error); 9] = [
         ("", Error::Short),
         ("63", Error::UnknownType(0x63)),
-        ("0082a44e6f6465c40473727631a55365714e6fcd03f2", Error::Malformed("expected a text")),
+        ("0082a44e6f6465c40473727631a55365714e6fcd03f2", Error::Malformed("expected a string")),
         ("0082a44e6f6465a473727631a55365714e6fcf0000000100000000", Error::Malformed("number out of range")),
         ("0082a44e6f6465a473727631a55365714e6fff", Error::Malformed("number out of range")),
         ("0082a44e6f6465a473", Error::Short),
         ("00dfffffffff", Error::Short),
         ("0093010203", Error::Malformed("expected a map")),
-        ("0081a44e6f6465a1ff", Error::Malformed("text is not UTF-8")),
+        ("0081a44e6f6465a1ff", Error::Malformed("string is not UTF-8")),
     ];
     for (hex, error) in cases {
         assert_eq!(Message::decode(&unhex(hex)), Err(error), "{hex}");
     }
-    // Liberal where the reference is: other widths, str8, bin8 for bytes, unknown fields, nil.
+    // Accept what Consul accepts: other integer widths, str8, bin8 for bytes, unknown fields and
+    // nil.
     let odd = unhex(
         "0086d9044e6f6465d90473727631a55365714e6fd103f1aa536f7572636541646472c4047f000001a54578747261930102a178aa536f75726365506f7274c0aa536f757263654e6f6465a0",
     );
@@ -447,7 +448,7 @@ proptest! {
         if let Ok(message) = plain.open_packet(&bytes) {
             walk(&message, MAX_NESTING);
         }
-        // Inside the layers, too: damage what was sealed.
+        // Also corrupt the plaintext inside the layers.
         if let Ok(message) = layers_for(vector).open_packet(&unhex(text(vector, "hex"))) {
             let mut message = message.into_owned();
             *at.get_mut(&mut message) = value;

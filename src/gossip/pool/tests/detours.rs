@@ -1,4 +1,4 @@
-//! Pools whose members do not reach each other at their addresses.
+//! Tests for members that are only reachable through a gateway transport.
 
 use super::*;
 use crate::{AnyStream, Carried, Detour, QueryReply, QueryRequest};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use tokio::io::AsyncWriteExt;
 
-/// Connects members by their names, wherever they say that they are.
+/// Connects members by name, ignoring their advertised addresses.
 #[derive(Default)]
 struct Tunnels(Mutex<HashMap<String, Pool>>);
 
@@ -18,7 +18,7 @@ impl Detour for Tunnels {
 
     fn connect<'a>(&'a self, member: &'a str, carried: Carried) -> BoxFuture<'a, Result<AnyStream, String>> {
         Box::pin(async move {
-            let pool = self.0.lock().get(member).cloned().ok_or("nobody has this name")?;
+            let pool = self.0.lock().get(member).cloned().ok_or("unknown member")?;
             let (near, far) = tokio::io::duplex(1 << 16);
             tokio::spawn(async move { pool.serve(Box::new(far), pool.address(), carried).await });
             Ok(Box::new(near) as AnyStream)
@@ -29,7 +29,7 @@ impl Detour for Tunnels {
 #[tokio::test]
 async fn members_that_are_reached_by_name_alone_join_answer_and_fail() {
     let tunnels = Arc::new(Tunnels::default());
-    // both say that they are at one address, and nobody listens there
+    // Both advertise the same address, where nothing listens.
     let nowhere = "127.60.90.9:9";
     let hidden = |name: &str, ip: &str| PoolConfig {
         advertise: nowhere.parse().unwrap(),
@@ -39,12 +39,12 @@ async fn members_that_are_reached_by_name_alone_join_answer_and_fail() {
     let (a, b) = (start(hidden("a", "127.60.90.1")).await, start(hidden("b", "127.60.90.2")).await);
     tunnels.0.lock().extend([("a".to_owned(), a.clone()), ("b".to_owned(), b.clone())]);
     let lost = b.join(&[format!("c/{nowhere}")]).await.unwrap_err();
-    assert!(lost.text.contains("nobody has this name"), "{}", lost.text);
+    assert!(lost.text.contains("unknown member"), "{}", lost.text);
     assert_eq!(b.join(&[format!("a/{nowhere}")]).await, Ok(1));
     for (pool, other) in [(&a, "b"), (&b, "a")] {
         until_status(pool, other, MemberStatus::Alive).await;
     }
-    // an answer comes only over packets, and so does the news of a failure
+    // Acks and failure detection both depend on packets.
     let name = "_serf_ping".to_owned();
     let request = QueryRequest { name, request_ack: true, timeout: PATIENCE, ..QueryRequest::default() };
     let mut answers = a.query(request).await.unwrap();

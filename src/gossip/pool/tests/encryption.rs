@@ -1,4 +1,4 @@
-//! Pools with keys (`spec/gossip.md` 2.6, 4.5).
+//! Tests for encrypted pools (`spec/gossip.md` 2.6, 4.5).
 
 use super::*;
 use crate::KeyReply;
@@ -59,7 +59,7 @@ async fn keys_are_rotated_across_the_pool_and_saved() {
     assert_eq!(refused.messages["b"], "Removing the primary key is not allowed");
     let refused = a.use_key(&key(9), 0).await;
     assert_eq!((refused.num_errors, &*refused.messages["c"]), (3, "Requested key is not in the keyring"));
-    // Who comes now needs the new key.
+    // A new member needs the new key.
     let d = start(with_key(2)(config("d", "127.62.2.2"))).await;
     join(&d, &a).await.unwrap();
     until_status(&b, "d", MemberStatus::Alive).await;

@@ -1,4 +1,4 @@
-//! Members that leave, fail, are thrown out and quarrel about names.
+//! Tests for leaving, failure, force-leave and name conflicts.
 
 use super::*;
 use crate::{MergeCheck, PoolState};
@@ -53,7 +53,7 @@ async fn a_failed_member_can_be_thrown_out() {
     a.force_leave("d", true).await.unwrap();
     for pool in [&a, &b] {
         until_status(pool, "c", MemberStatus::Left).await;
-        until(pool, "d forgotten", |members| members.iter().all(|member| member.name != "d")).await;
+        until(pool, "d reaped", |members| members.iter().all(|member| member.name != "d")).await;
     }
     shutdown(&[a, b]).await;
 }
@@ -61,7 +61,7 @@ async fn a_failed_member_can_be_thrown_out() {
 #[tokio::test]
 async fn a_pool_alone_leaves_at_once() {
     let pool = start(config("a", "127.61.4.1")).await;
-    timeout(Duration::from_secs(2), pool.leave()).await.expect("there is nobody to wait for").unwrap();
+    timeout(Duration::from_secs(2), pool.leave()).await.expect("there are no peers to wait for").unwrap();
     pool.shutdown().await;
     assert_eq!(pool.state(), PoolState::Shutdown);
     assert_eq!(pool.leave().await.unwrap_err().text, "Leave called after Shutdown");
@@ -73,19 +73,19 @@ async fn a_pool_alone_leaves_at_once() {
 #[tokio::test]
 async fn who_does_not_belong_here_is_refused_on_both_sides() {
     let ours: MergeCheck = Arc::new(|members| {
-        let stranger = members.iter().find(|member| member.name.starts_with("stranger"));
+        let stranger = members.iter().find(|member| member.name.starts_with("foreign"));
         stranger.map_or(Ok(()), |member| Err(format!("Member '{}' part of wrong datacenter 'dc2'", member.name)))
     });
     let a = start(PoolConfig { merge_check: Some(ours.clone()), ..config("a", "127.61.5.1") }).await;
-    let stranger = start(config("stranger", "127.61.5.2")).await;
+    let stranger = start(config("foreign", "127.61.5.2")).await;
     let refused = join(&a, &stranger).await.unwrap_err();
-    assert!(refused.ends_with("Member 'stranger' part of wrong datacenter 'dc2'\n\n"), "{refused}");
-    // The stranger learns of nothing wrong, but it is no member.
+    assert!(refused.ends_with("Member 'foreign' part of wrong datacenter 'dc2'\n\n"), "{refused}");
+    // The foreign node's join succeeds, but it is not admitted.
     join(&stranger, &a).await.unwrap();
     let b = start(PoolConfig { merge_check: Some(ours), ..config("b", "127.61.5.3") }).await;
     join(&b, &a).await.unwrap();
     until_status(&a, "b", MemberStatus::Alive).await;
-    assert!(a.member("stranger").is_none() && b.member("stranger").is_none());
+    assert!(a.member("foreign").is_none() && b.member("foreign").is_none());
     shutdown(&[a, b, stranger]).await;
 }
 
@@ -95,7 +95,7 @@ async fn members_outside_the_allowed_networks_are_ignored() {
     let a = start(PoolConfig { allowed_cidrs: allowed, ..config("a", "127.61.6.1") }).await;
     let b = start(config("b", "127.61.6.2")).await;
     let outside = start(config("outside", "127.61.7.1")).await;
-    // What the outsider is told is not our concern.
+    // The result of the outsider's join does not matter.
     let _ = join(&outside, &a).await;
     join(&b, &a).await.unwrap();
     until_status(&a, "b", MemberStatus::Alive).await;
@@ -107,7 +107,7 @@ async fn members_outside_the_allowed_networks_are_ignored() {
 async fn the_newcomer_loses_a_quarrel_about_a_name() {
     let [a, b, c] = cluster("127.61.8.1", |config| config).await;
     let impostor = start(PoolConfig { resolve_conflicts: true, ..config("b", "127.61.8.2") }).await;
-    // The pool knows another b; what comes of the join itself does not matter.
+    // The pool already has a member b. The result of the join does not matter.
     let _ = join(&impostor, &a).await;
     let mut state = impostor.watch_state();
     let lost = timeout(PATIENCE, state.wait_for(|state| *state == PoolState::Shutdown)).await;
@@ -131,14 +131,14 @@ async fn a_member_that_comes_back_elsewhere_is_known_by_its_id() {
     shutdown(&[a, b]).await;
 }
 
-/// Settings for a member with this id.
+/// Returns the settings for a member with the given node ID.
 fn identified(name: &str, ip: &str, id: &str) -> PoolConfig {
     PoolConfig { tags: crate::Tags::from([("id".to_owned(), id.to_owned())]), ..config(name, ip) }
 }
 
 #[tokio::test]
 async fn a_replaced_member_is_known_at_once_when_its_old_address_refuses_connections() {
-    // nobody is given up in the time of this test
+    // Probe so rarely that no member is declared failed during the test.
     let patient = |config: PoolConfig| PoolConfig {
         timing: Timing { probe_interval: Duration::from_secs(3600), ..config.timing.clone() },
         ..config
@@ -152,7 +152,7 @@ async fn a_replaced_member_is_known_at_once_when_its_old_address_refuses_connect
     until_status(&c, "b", MemberStatus::Alive).await;
     old.shutdown().await;
     let new = start(patient(identified("b", "127.61.10.4", "4"))).await;
-    // its old address may be news when the answer comes
+    // The join may fail if its response still lists the old address.
     let _ = join(&new, &a).await;
     for pool in [&a, &c] {
         until(pool, "b at its new address", |members| {
@@ -175,7 +175,7 @@ async fn a_copy_of_a_living_member_is_refused_and_keeps_nobody_out() {
     join(&newcomer, &a).await.unwrap();
     until_status(&a, "newcomer", MemberStatus::Alive).await;
     assert!(a.member("copy").is_none() && a.member("b").unwrap().is_alive());
-    // the name of one that is gone is no obstacle: the agent was renamed
+    // Once the original has failed, the same ID under a new name counts as a rename.
     b.shutdown().await;
     until_status(&a, "b", MemberStatus::Failed).await;
     join(&copy, &a).await.unwrap();

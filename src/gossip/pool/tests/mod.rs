@@ -1,4 +1,4 @@
-//! Running pools on loopback addresses.
+//! Tests that run real pools on loopback addresses.
 
 mod detours;
 mod encryption;
@@ -16,10 +16,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// Longest time for anything here; what takes longer is broken.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Settings for a pool on this loopback address, with the haste of tests.
+/// Returns settings with short intervals for a pool on the given loopback address.
 fn config(name: &str, ip: &str) -> PoolConfig {
     let timing = Timing {
         probe_interval: Duration::from_millis(100),
@@ -41,7 +41,7 @@ async fn start(config: PoolConfig) -> Pool {
     Pool::start(config).await.unwrap()
 }
 
-/// Pools `a`, `b`, `c`... on one address, all joined to the first.
+/// Starts pools `a`, `b`, `c`, ... on one IP address and joins them to the first.
 async fn cluster<const N: usize>(ip: &str, change: impl Fn(PoolConfig) -> PoolConfig) -> [Pool; N] {
     let mut pools: Vec<Pool> = Vec::new();
     for number in 0..N {
@@ -55,7 +55,7 @@ async fn cluster<const N: usize>(ip: &str, change: impl Fn(PoolConfig) -> PoolCo
     for pool in &pools {
         until(pool, "all alive", |members| members.len() == N && members.iter().all(|member| member.is_alive())).await;
     }
-    // Intents of the joins are still on their way; one that arrives late would outdo what a test says of its node.
+    // Wait for in-flight join intents. A late one would override the intent that a test sends.
     let clocks_agree =
         || pools.iter().map(|pool| pool.stats()["member_time"].clone()).collect::<HashSet<_>>().len() == 1;
     let settle = async {
@@ -63,7 +63,7 @@ async fn cluster<const N: usize>(ip: &str, change: impl Fn(PoolConfig) -> PoolCo
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, settle).await.expect("all hear of all joins");
+    timeout(PATIENCE, settle).await.expect("join intents reach all members");
     pools.try_into().unwrap_or_else(|_| unreachable!("N pools were started"))
 }
 
@@ -71,7 +71,7 @@ async fn join(pool: &Pool, other: &Pool) -> Result<usize, String> {
     pool.join(&[other.address().to_string()]).await.map_err(|error| error.text)
 }
 
-/// Waits until the member list is as wanted.
+/// Waits until the member list satisfies `condition`.
 async fn until(pool: &Pool, what: &str, wanted: impl Fn(&[Arc<Member>]) -> bool) {
     let mut changes = pool.changes();
     let wait = async {
@@ -92,7 +92,7 @@ fn statuses(pool: &Pool) -> Vec<(String, MemberStatus)> {
     pool.members().iter().map(|member| (member.name.clone(), member.status)).collect()
 }
 
-/// The next event that the filter takes.
+/// Returns the next event that the filter accepts.
 async fn event<T>(events: &mut mpsc::Receiver<Event>, take: impl Fn(Event) -> Option<T>) -> T {
     let next = async {
         loop {

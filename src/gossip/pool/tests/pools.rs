@@ -1,4 +1,4 @@
-//! Members, tags, events and queries of pools that run.
+//! Tests for members, tags, user events and queries in running pools.
 
 use super::*;
 use crate::{PoolState, QueryReply, QueryRequest, Tags};
@@ -69,7 +69,7 @@ async fn user_events_reach_everybody_in_order_of_their_clock() {
     shutdown(&[a, b, c]).await;
 }
 
-/// Answers every query of a pool with its own name.
+/// Responds to every query with the pool's node name.
 fn answer_all(pool: &Pool) {
     let (mut events, name) = (pool.subscribe(), pool.local().name.clone());
     tokio::spawn(async move {
@@ -86,7 +86,7 @@ async fn replies(pool: &Pool, request: QueryRequest, count: usize) -> BTreeSet<S
     let mut responses = pool.query(request).await.unwrap();
     let mut seen = BTreeSet::new();
     while seen.len() < count {
-        seen.insert(match responses.next().await.expect("an answer before the deadline") {
+        seen.insert(match responses.next().await.expect("a response before the deadline") {
             QueryReply::Ack { from } => format!("ack {from}"),
             QueryReply::Response { from, payload } => format!("{from}: {}", String::from_utf8_lossy(&payload)),
         });
@@ -162,6 +162,6 @@ async fn the_figures_are_those_of_info() {
     };
     timeout(PATIENCE, measured).await.expect("probes bring coordinates");
     assert!(a.coordinate().is_valid());
-    assert_eq!(a.coordinate_of("nobody"), None);
+    assert_eq!(a.coordinate_of("unknown"), None);
     shutdown(&[a, b]).await;
 }

@@ -1,4 +1,4 @@
-//! Pools that come back with their record (`spec/gossip.md` 4.7).
+//! Tests for restarting from a snapshot (`spec/gossip.md` 4.7).
 
 use super::*;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ async fn a_pool_finds_back_to_the_members_of_its_last_life() {
         Event::User(user) => Some(user.name),
         _ => None,
     });
-    assert_eq!(name.await, "restart", "deploy was told in the last life");
+    assert_eq!(name.await, "restart", "deploy was delivered before the restart");
     shutdown(&[a, b]).await;
 }
 
@@ -75,7 +75,7 @@ async fn after_a_leave_a_pool_stays_alone_unless_told_otherwise() {
         if rejoin {
             until_status(&a, "b", MemberStatus::Alive).await;
         } else {
-            assert_eq!(join(&b, &a).await, Ok(1), "it is not on its way by itself");
+            assert_eq!(join(&b, &a).await, Ok(1), "an explicit join is needed");
             assert!(b.member("a").is_some());
         }
         shutdown(&[a, b]).await;

@@ -1,4 +1,4 @@
-//! The record of a pool on disk (`spec/gossip.md` 4.7).
+//! Tests for the Serf snapshot file (`spec/gossip.md` 4.7).
 
 use crate::pool::snapshot::{Record, Snapshot, State};
 use crate::serf::{Clocks, Logger};
@@ -16,7 +16,7 @@ fn names(state: &State) -> Vec<&str> {
     state.alive.keys().map(String::as_str).collect()
 }
 
-/// The lines that a client agent of the reference wrote, which then left.
+/// The snapshot of a Consul client agent that left the pool.
 const RECORDED: &str = "alive: cli1 127.0.0.1:25401\nalive: srv1 127.0.0.1:25301\nclock: 1\nevent-clock: 2\n\
     alive: fake1 127.0.0.1:25600\nevent-clock: 5\nquery-clock: 3\nquery-clock: 4\nclock: 9\nnot-alive: fake1\nclock: 20\n\
     clock: 21\nclock: 22\nclock: 23\nleave\nclock: 24\n";
@@ -83,7 +83,7 @@ fn a_disk_that_comes_back_gets_the_whole_record() {
     let path = directory.path().join("serf").join("local.snapshot");
     let mut snapshot = open(&path, false);
     snapshot.append(&[alive("a", "127.0.0.1:1")]);
-    // Rewriting is due, but the directory is gone; then it is back.
+    // Compaction fails while the directory is missing, and succeeds once it is back.
     std::fs::remove_dir_all(path.parent().unwrap()).unwrap();
     snapshot.append(&(1..20_000).map(Record::Clock).collect::<Vec<_>>());
     assert!(!path.exists());

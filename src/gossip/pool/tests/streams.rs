@@ -1,4 +1,4 @@
-//! Joins that go wrong, and strangers at the sockets.
+//! Tests for failed joins and for malformed traffic from untrusted peers.
 
 use super::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -7,16 +7,16 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 #[tokio::test]
 async fn a_join_tells_what_went_wrong_with_each_address() {
     let [a, b] = cluster("127.64.1.1", |config| config).await;
-    // A port that is closed now and was nobody's.
+    // Find a port that nothing listens on.
     let closed = TcpListener::bind("127.64.1.9:0").await.unwrap().local_addr().unwrap();
-    let error = a.join(&[closed.to_string(), "nobody.invalid".into()]).await.unwrap_err().text;
+    let error = a.join(&[closed.to_string(), "missing.invalid".into()]).await.unwrap_err().text;
     let wanted = format!(
         "2 errors occurred:\n\t* Failed to join {closed}: dial tcp {closed}: connect: connection refused\n\
-         \t* Failed to resolve nobody.invalid: lookup nobody.invalid: no such host\n\n"
+         \t* Failed to resolve missing.invalid: lookup missing.invalid: no such host\n\n"
     );
     assert_eq!(error, wanted);
     let some = a.join(&[closed.to_string(), b.address().to_string(), format!("b/{}", b.address())]).await;
-    assert_eq!(some, Ok(2), "what worked is counted, what did not is forgiven");
+    assert_eq!(some, Ok(2), "successes are counted and failures ignored");
     assert_eq!(a.join(&[]).await, Ok(0));
     shutdown(&[a, b]).await;
 }
@@ -100,7 +100,7 @@ async fn a_peer_that_never_answers_costs_a_join_its_deadline() {
     let a = start(config("a", "127.64.5.1")).await;
     let mute = TcpListener::bind("127.64.5.9:0").await.unwrap();
     let address = mute.local_addr().unwrap();
-    // The profile for one machine gives a stream one second.
+    // The local timing profile has a one-second stream timeout.
     let error = timeout(PATIENCE, a.join(&[address.to_string()])).await.expect("a deadline").unwrap_err().text;
     assert_eq!(error, format!("1 error occurred:\n\t* Failed to join {address}: read tcp {address}: i/o timeout\n\n"));
     a.shutdown().await;

@@ -1,4 +1,4 @@
-//! Cluster IDs: who is admitted, when a client changes clusters, and how conflicts are reported.
+//! Tests for cluster IDs: admission, clients changing clusters, and conflict reports.
 
 use super::*;
 

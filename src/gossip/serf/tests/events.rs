@@ -87,7 +87,7 @@ fn a_flood_of_messages_is_cut_at_once() {
         assert!(serf.event_queue.bytes() <= 32 << 20);
     }
     let delivered = told(&mut serf).len();
-    assert!((3000..4000).contains(&delivered), "{delivered} of 9 KB are remembered");
+    assert!((3000..4000).contains(&delivered), "{delivered} events of 9 KB are buffered");
     let long = UserEventMessage { payload: Bytes::from(vec![0; 10_000]), ..event(5000, "long") };
     tell(&mut serf, SECOND, MessageKind::UserEvent, &long);
     assert!(told(&mut serf).is_empty());

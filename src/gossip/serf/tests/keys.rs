@@ -14,7 +14,7 @@ fn asked() -> Answering {
         key: (1, 2),
         name: "_serf_list-keys".into(),
         payload: Bytes::new(),
-        source: "asker".into(),
+        source: "sender".into(),
         to: address(9000),
         relay_factor: 0,
         timeout: SECOND,

@@ -19,7 +19,7 @@ fn a_member_that_says_goodbye_left_and_one_that_does_not_failed() {
     serf.left(SECOND, &node("a", 8000, &[]));
     serf.left(SECOND, &node("b", 8001, &[]));
     serf.left(SECOND, &node("b", 8001, &[]));
-    // its goodbye was lost, but not that it announced its own end
+    // The leave intent was lost, but the node's own dead message arrived.
     serf.left(SECOND, &Node { state: State::Left, ..node("c", 8002, &[]) });
     let statuses = ["a", "b", "c"].map(|name| status(&serf, name));
     assert_eq!(statuses, [MemberStatus::Left, MemberStatus::Failed, MemberStatus::Left]);
@@ -82,7 +82,7 @@ fn the_newest_intent_of_an_unknown_node_waits_for_it_five_minutes() {
 fn strangers_cannot_fill_the_memory_with_intents() {
     let mut serf = with(&[]);
     for number in 0..40_000 {
-        leave(&mut serf, 3, &format!("nobody-{number}"));
+        leave(&mut serf, 3, &format!("unknown-{number}"));
     }
     assert!(serf.intents.len() < 20_000);
 }
@@ -142,7 +142,7 @@ fn pruning_a_live_member_waits_for_its_leave() {
     assert_eq!(status(&serf, "a"), MemberStatus::Leaving);
     serf.left(2 * SECOND, &node("a", 8000, &[]));
     assert_eq!(serf.next_tick(), 9 * SECOND);
-    // b says that it stays, so it must not be forgotten.
+    // b refutes the leave, so it must not be reaped.
     join(&mut serf, 50, "b");
     serf.tick(9 * SECOND);
     assert_eq!((status(&serf, "a"), status(&serf, "b")), (MemberStatus::None, MemberStatus::Alive));
@@ -184,7 +184,7 @@ fn failed_members_are_tried_again_more_often_the_more_have_failed() {
         assert!(words.iter().all(|word| word == "reconnect a/127.0.0.1:8000"), "{words:?}");
         tries += words.len();
     }
-    // One failed, four alive: each round with a chance of a quarter.
+    // With one failed and four alive, each round has a 25% chance.
     assert!((10..=45).contains(&tries), "{tries} tries");
     for name in ["b", "c", "d"] {
         serf.left(SECOND, &node(name, 8001, &[]));
@@ -213,7 +213,7 @@ fn members_that_the_check_refuses_are_refused() {
 fn long_queues_are_cut() {
     let mut serf = alone(Settings { min_queue_depth: 10, ..settings("own") });
     for number in 0..50 {
-        leave(&mut serf, 3, &format!("nobody-{number}"));
+        leave(&mut serf, 3, &format!("unknown-{number}"));
     }
     serf.tick(30 * SECOND);
     assert_eq!(serf.queue_lengths(), [10, 0, 0]);

@@ -1,4 +1,4 @@
-//! Messages of running reference nodes, and bytes of nobody.
+//! Tests Serf messages against recordings of real nodes and against malformed input.
 
 use super::super::message::*;
 use super::*;
@@ -8,7 +8,7 @@ fn hex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
 }
 
-/// Reads a recorded message, writes it again, and returns what was read.
+/// Decodes a recorded message, checks that it re-encodes to the same bytes, and returns it.
 #[track_caller]
 fn same<T: Serialize + DeserializeOwned>(kind: MessageKind, recorded: &str) -> T {
     let bytes = hex(recorded);
@@ -84,7 +84,8 @@ fn a_relay_wraps_a_complete_message() {
 #[test]
 fn a_fresh_nodes_state_has_512_empty_places() {
     let state = alone(settings("beta")).local_state(true);
-    // spec/gossip.md 7, push/pull join, with the member clock of a node that was not told to join yet.
+    // The push/pull join in spec/gossip.md 7, with the member clock of a node that has not joined
+    // yet.
     let mut wanted = hex("0286aa4576656e744c54696d6501a64576656e7473dc0200");
     wanted.extend([0xc0; 512]);
     wanted.extend(hex(

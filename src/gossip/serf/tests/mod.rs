@@ -1,4 +1,5 @@
-//! The layer by itself: nodes come and go, messages arrive, time passes; what it does is read from its outputs.
+//! Unit tests for the Serf layer. They feed it member changes, messages and time, and check its
+//! outputs.
 
 mod clusters;
 mod events;
@@ -21,7 +22,7 @@ pub(super) fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// A node of the failure detector, alive, with tags.
+/// Returns an alive SWIM node with the given tags.
 pub(super) fn node(name: &str, port: u16, own: &[(&str, &str)]) -> Node {
     let own: Tags = own.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     Node {
@@ -39,7 +40,7 @@ pub(super) fn settings(name: &str) -> Settings {
     Settings::new(name, address(7946))
 }
 
-/// The node `own` alone in its pool, its own join already told.
+/// Returns a single-node pool, with the output for its own join already drained.
 pub(super) fn alone(settings: Settings) -> Serf {
     let own = node(&settings.name, settings.address.port(), &[]);
     let mut serf = Serf::new(settings, Clocks::default(), Duration::ZERO, 7).unwrap();
@@ -48,7 +49,7 @@ pub(super) fn alone(settings: Settings) -> Serf {
     serf
 }
 
-/// The node `own` with other members, alive.
+/// Returns a pool with the local node `own` and other alive members.
 pub(super) fn with(others: &[&str]) -> Serf {
     let mut serf = alone(settings("own"));
     for (place, name) in others.iter().enumerate() {
@@ -66,12 +67,12 @@ pub(super) fn status(serf: &Serf, name: &str) -> MemberStatus {
     serf.member(name).map_or(MemberStatus::None, |member| member.status)
 }
 
-/// What would be sent now, decoded by nobody: the type bytes of the broadcasts in their order.
+/// Returns the type bytes of the broadcasts that would be sent now, in order.
 pub(super) fn broadcast_kinds(serf: &mut Serf) -> Vec<u8> {
     serf.broadcasts(Duration::ZERO, 3, 1400).iter().map(|message| message[0]).collect()
 }
 
-/// The outputs in words, one for each.
+/// Drains the outputs and describes each as a string.
 pub(super) fn told(serf: &mut Serf) -> Vec<String> {
     let names =
         |members: &[Arc<Member>]| members.iter().map(|member| member.name.clone()).collect::<Vec<_>>().join(",");

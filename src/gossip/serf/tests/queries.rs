@@ -1,4 +1,4 @@
-//! Queries and the conflicts that they settle (`spec/gossip.md` 4.5).
+//! Tests for queries and name conflict resolution (`spec/gossip.md` 4.5).
 
 use super::super::message::{MemberRecord, Query, QueryResponse, flags};
 use super::*;
@@ -9,7 +9,7 @@ fn query(id: u32, name: &str) -> Query {
         id,
         addr: message::ip_bytes(address(0).ip()),
         port: 9000,
-        source_node: "asker".into(),
+        source_node: "sender".into(),
         timeout: 5_000_000_000,
         name: name.into(),
         ..Query::default()
@@ -32,8 +32,8 @@ fn a_query_is_confirmed_delivered_and_passed_on_once() {
         tell(&mut serf, SECOND, MessageKind::Query, &Query { flags: flags::ACK, ..query(id, "load") });
     }
     tell(&mut serf, SECOND, MessageKind::Query, &Query { flags: flags::NO_BROADCAST, ..query(3, "quiet") });
-    let one = ["send 5 to 9000", "query load of asker"];
-    assert_eq!(told(&mut serf), [&one[..], &one[..], &["query quiet of asker"]].concat());
+    let one = ["send 5 to 9000", "query load of sender"];
+    assert_eq!(told(&mut serf), [&one[..], &one[..], &["query quiet of sender"]].concat());
     assert_eq!((serf.clocks().query, serf.queue_lengths()), (4, [0, 2, 0]));
 }
 
@@ -137,7 +137,7 @@ fn internal_queries_are_answered_inside() {
         (1, "_serf_ping", "", vec![]),
         (2, "_serf_conflict", "own", vec![]),
         (3, "_serf_conflict", "a", vec!["send 5 to 9000"]),
-        (4, "_serf_conflict", "nobody", vec!["send 5 to 9000"]),
+        (4, "_serf_conflict", "unknown", vec!["send 5 to 9000"]),
         (5, "_serf_list-keys", "", vec!["keys list-keys"]),
         (6, "_serf_install-key", "", vec!["keys install-key"]),
         (7, "_serf_something", "", vec![]),
@@ -147,7 +147,8 @@ fn internal_queries_are_answered_inside() {
     }
 }
 
-/// The node `own`, with another that claims its name; returns the question that it asks the pool.
+/// Reports a conflict over the local name. Returns the node and the key of its conflict query, if
+/// any.
 fn conflict(resolve: bool) -> (Serf, Option<QueryKey>) {
     let mut serf = alone(Settings { resolve_conflicts: resolve, ..settings("own") });
     for _ in 0..3 {

@@ -1,5 +1,5 @@
-//! Whole pools in one process: SWIM and Serf of many nodes over a network that loses packets, with a clock of its own.
-//! Every run is decided by its seed.
+//! Simulates whole pools in one process: SWIM and Serf on many nodes, with packet loss and a
+//! virtual clock. Each run is deterministic for its seed.
 
 use super::*;
 use crate::swim::{self, Dial, Swim};
@@ -16,7 +16,7 @@ struct Peer {
     answers: BTreeSet<String>,
 }
 
-/// A packet on its way; ordered by arrival.
+/// A packet in flight, ordered by arrival time.
 type Flight = Reverse<(Duration, u64, usize, usize, Vec<u8>)>;
 
 struct Pool {
@@ -26,7 +26,7 @@ struct Pool {
     sent: u64,
     loss: f64,
     rng: SmallRng,
-    /// Group of each peer; packets stay inside.
+    /// Network partition of each peer. Packets do not cross partitions.
     groups: Vec<u8>,
     silent: BTreeSet<usize>,
 }
@@ -63,7 +63,7 @@ impl Pool {
         self.groups[from] == self.groups[to] && !self.silent.contains(&from) && !self.silent.contains(&to)
     }
 
-    /// Exchanges states, as a stream would.
+    /// Runs a joining push/pull.
     fn exchange(&mut self, from: usize, to: usize) -> Result<(), String> {
         let dial = swim::Exchange::PushPull { join: true };
         self.stream(from, to, &dial)
@@ -99,7 +99,7 @@ impl Pool {
         outcome
     }
 
-    /// Does what a node wants done.
+    /// Executes a node's pending outputs.
     fn carry_out(&mut self, number: usize) {
         loop {
             let peer = &mut self.peers[number];
@@ -124,7 +124,7 @@ impl Pool {
                 match output {
                     swim::Output::Packet { to, bytes } => self.send(number, to.address, bytes.to_vec()),
                     swim::Output::Dial(Dial { to, exchange, .. }) => {
-                        // What fails is tried again by the core.
+                        // The SWIM layer retries after a failure.
                         let _ = self.stream(number, usize::from(to.port()) - 1, &exchange);
                     }
                     swim::Output::Log { .. } | swim::Output::LookUp { .. } => {}
@@ -148,7 +148,7 @@ impl Pool {
         }
     }
 
-    /// The next thing that happens, and when.
+    /// Advances to the next packet arrival or timer.
     fn step(&mut self) {
         let tick = |peer: &Peer| peer.swim.next_tick(&peer.serf).min(peer.serf.next_tick());
         let alive = (0..self.peers.len()).filter(|number| !self.silent.contains(number));
@@ -178,7 +178,7 @@ impl Pool {
         }
     }
 
-    /// Runs until something is so, for some seconds at most.
+    /// Runs until `done` returns true, and panics after `seconds`.
     #[track_caller]
     fn until(&mut self, what: &str, seconds: u64, done: impl Fn(&Pool) -> bool) {
         let end = self.now + Duration::from_secs(seconds);
@@ -222,9 +222,9 @@ fn an_event_reaches_everybody_once_although_a_fifth_of_the_packets_is_lost() {
     let mut pool = Pool::start(30, 0.2, 11);
     pool.user_event(3, "deploy");
     pool.user_event(4, "restart");
-    pool.until("all were told", 15, |pool| pool.peers.iter().all(|peer| peer.told.len() == 2));
+    pool.until("all received the events", 15, |pool| pool.peers.iter().all(|peer| peer.told.len() == 2));
     pool.run(30);
-    assert!(pool.peers.iter().all(|peer| peer.told.len() == 2), "told once");
+    assert!(pool.peers.iter().all(|peer| peer.told.len() == 2), "delivered once");
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn a_query_is_answered_by_everybody_when_answers_take_several_ways() {
     let request = QueryRequest { name: "who".into(), relay_factor: 3, timeout: 20 * SECOND, ..QueryRequest::default() };
     pool.peers[7].serf.query(now, request).unwrap();
     pool.carry_out(7);
-    pool.until("all answered", 15, |pool| pool.peers[7].answers.len() == 20);
+    pool.until("all responded", 15, |pool| pool.peers[7].answers.len() == 20);
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn a_member_that_dies_has_failed_and_can_be_pruned() {
     let now = pool.now;
     pool.peers[2].serf.force_leave(now, name(5), true);
     pool.carry_out(2);
-    pool.until("all forgot it", 15, |pool| pool.all_see(5, MemberStatus::None));
+    pool.until("all reaped it", 15, |pool| pool.all_see(5, MemberStatus::None));
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn who_is_alive_stays_so_whatever_others_say() {
     pool.peers[2].serf.force_leave(now, name(5), false);
     pool.carry_out(2);
     pool.run(1);
-    pool.until("its own word is believed", 30, |pool| pool.all_see(5, MemberStatus::Alive));
+    pool.until("the refutation is accepted", 30, |pool| pool.all_see(5, MemberStatus::Alive));
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Exchanges of whole states (`spec/gossip.md` 4.3).
+//! Tests for merging push/pull state (`spec/gossip.md` 4.3).
 
 use super::super::message::{LeaveIntent, PushPull};
 use super::*;
 
-/// Gives the state of one node to another.
+/// Merges one node's state into another.
 fn pull(from: &mut Serf, to: &mut Serf) {
     let state = from.local_state(false);
     to.merge_state(SECOND, &state, true);
@@ -24,9 +24,10 @@ fn clocks_statuses_and_events_cross_over() {
     pull(&mut one, &mut two);
     assert_eq!(told(&mut two), ["event deploy at 1", "event restart at 2"]);
     assert_eq!((status(&two, "a"), status(&two, "b")), (MemberStatus::Leaving, MemberStatus::Alive));
-    // The leave gets one more than its time, because that itself may belong to the join before it.
+    // The leave is applied at its status time plus one, because that time may belong to the
+    // preceding join.
     assert_eq!(two.clocks(), Clocks { member: 42, event: 3, query: 2 });
-    assert_eq!(two.queue_lengths(), [0, 0, 0], "what came in an exchange is not broadcast");
+    assert_eq!(two.queue_lengths(), [0, 0, 0], "merged state is not rebroadcast");
 }
 
 #[test]
@@ -51,7 +52,7 @@ fn a_state_without_places_or_with_more_of_them_is_read() {
         let mut serf = with(&["a"]);
         let state = PushPull { ltime: 9, events: message::EventRing { len, slots: Vec::new() }, ..PushPull::default() };
         serf.merge_state(SECOND, &message::encode(MessageKind::PushPull, &state), false);
-        assert_eq!(serf.clocks().member, 9, "{len} places");
+        assert_eq!(serf.clocks().member, 9, "{len} slots");
     }
 }
 

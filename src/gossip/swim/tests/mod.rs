@@ -1,4 +1,4 @@
-//! Scenarios of the failure detector: recorded traces, rules one by one, and pools with an injected clock.
+//! Failure detector tests: recorded traces, individual rules, and simulated pools.
 
 mod pool;
 mod queue;
@@ -32,14 +32,14 @@ pub(super) fn at(number: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, number], 8301))
 }
 
-/// A layer above that writes down what it is told.
+/// A delegate that records its notifications.
 #[derive(Default)]
 pub(super) struct Notes {
     pub told: Vec<String>,
     pub meta: &'static [u8],
     pub payload: &'static [u8],
     pub state: &'static [u8],
-    /// Members that it does not want.
+    /// Names of members to reject.
     pub unwanted: Vec<&'static str>,
     pub waiting: Vec<Bytes>,
 }
@@ -108,7 +108,7 @@ impl Delegate for Notes {
     }
 }
 
-/// One member with its notes, spoken to by hand.
+/// A single node that tests drive by hand.
 pub(super) struct One {
     pub swim: Swim,
     pub notes: Notes,
@@ -116,7 +116,8 @@ pub(super) struct One {
 }
 
 impl One {
-    /// Member `srv1` at 127.0.0.1, without compression so that tests can read what it says.
+    /// Creates member `srv1` at 127.0.0.1, without compression so that tests can inspect its
+    /// packets.
     pub fn new(change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config::new("srv1", at(1), Timing::lan());
         config.compression = false;
@@ -129,7 +130,7 @@ impl One {
         one
     }
 
-    /// Forgets what waits to be told, so that answers come alone.
+    /// Clears pending broadcasts and outputs, so that replies have no piggybacked gossip.
     pub fn quiet(&mut self) {
         self.swim.broadcasts.prune(0, 0);
         self.swim.outputs.clear();
@@ -143,7 +144,7 @@ impl One {
         self.swim.packet(self.now, from, bytes, &mut self.notes);
     }
 
-    /// Lets time pass, doing what is due on the way.
+    /// Advances the clock, running timers as they become due.
     pub fn passes(&mut self, time: Duration) {
         let end = self.now + time;
         while self.swim.next_tick(&self.notes) <= end {
@@ -153,7 +154,7 @@ impl One {
         self.now = end;
     }
 
-    /// A member comes up.
+    /// Delivers an alive message for a member.
     pub fn meets(&mut self, name: &str, number: u8, incarnation: u32) {
         self.hears(at(number), &alive(name, number, incarnation));
     }
@@ -162,7 +163,7 @@ impl One {
         self.swim.node(name).map(|node| node.state)
     }
 
-    /// Packets since the last call, opened: receiver and message (checksum taken off).
+    /// Returns the destination and unsealed contents of each packet since the last call.
     pub fn packets(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         let layers = self.swim.layers().clone();
         let open = |output| match output {
@@ -184,7 +185,7 @@ impl One {
         self.swim.outputs().filter_map(dial).collect()
     }
 
-    /// What waits to be passed on, in the words of [`say`].
+    /// Returns the pending broadcasts, formatted by [`describe`].
     pub fn waiting(&mut self) -> Vec<String> {
         self.swim.broadcasts.pull(2, 1 << 20, u32::MAX).iter().map(|message| say(message)).collect()
     }
@@ -204,7 +205,7 @@ pub(super) fn alive(name: &str, number: u8, incarnation: u32) -> Message<'_> {
     Message::Alive(wire::Alive { incarnation, node: name, address, port: 8301, meta: &[], versions: &VERSIONS })
 }
 
-/// A message in few words.
+/// Returns a short description of a message.
 pub(super) fn say(message: &[u8]) -> String {
     if message.first() == Some(&kind::COMPOUND) {
         let parts: Vec<_> = wire::compound_parts(&message[1..]).expect("a compound").map(say).collect();

@@ -1,6 +1,8 @@
-//! A pool of many members in one process, with its own clock and a network that loses, delays and parts.
+//! Simulates a large pool in one process, with a virtual clock and a network that drops, delays and
+//! partitions.
 //!
-//! Shared by the scenarios beside it and by `benches/gossip_sim.rs`, which brings the names of the parent module.
+//! Shared by the scenario tests and by `benches/gossip_sim.rs`, which imports the names that this
+//! file takes from `super`.
 
 use super::{Config, Delegate, Dial, Exchange, Node, Output, State, Swim, Time, Timing};
 use bytes::Bytes;
@@ -11,22 +13,22 @@ use std::collections::BinaryHeap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// First retransmission of a lost connection request, and of lost data.
+/// Initial TCP retransmission timeouts for a lost SYN and for lost data.
 const SYN_RETRY: Duration = Duration::from_secs(1);
 const DATA_RETRY: Duration = Duration::from_millis(200);
 
-/// What one member noticed.
+/// A delegate that records one member's join and leave notifications.
 #[derive(Default)]
 pub struct Witness {
-    /// Members that it holds for dead or gone, with the time of each.
+    /// The members reported dead or left, with the time of each report.
     pub gone: Vec<(Time, u32)>,
-    /// Members that came up, itself included.
+    /// Number of joins seen, including the member's own.
     pub joined: usize,
 }
 
 impl Delegate for Witness {
     fn meta(&self) -> Bytes {
-        // As long as the tags of a usual client agent.
+        // The size of a typical client agent's tags.
         Bytes::from_static(&[0xff; 120])
     }
     fn user_message(&mut self, _: Time, _: &[u8]) {}
@@ -55,7 +57,7 @@ impl Delegate for Witness {
         Ok(())
     }
     fn ack_payload(&self) -> Bytes {
-        // As long as a coordinate.
+        // The size of an encoded coordinate.
         Bytes::from_static(&[1; 130])
     }
     fn ping_done(&mut self, _: Time, _: &Node, _: Duration, _: &[u8]) {}
@@ -65,7 +67,7 @@ pub struct Member {
     pub swim: Swim,
     pub witness: Witness,
     pub up: bool,
-    /// Members of different sides do not hear each other.
+    /// Network partition. Members in different partitions cannot communicate.
     pub side: u8,
     /// Bytes sent in packets.
     pub packets: u64,
@@ -74,12 +76,12 @@ pub struct Member {
     scheduled: Time,
 }
 
-/// Something that is said in the log of a member.
+/// A failure detection event parsed from a member's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Said {
-    /// A probe of ours failed.
+    /// A probe failed.
     Suspects,
-    /// A suspicion of ours became a death.
+    /// A suspicion timed out and the member was declared dead.
     Buries,
 }
 
@@ -116,11 +118,11 @@ impl PartialOrd for Event {
 pub struct Pool {
     pub members: Vec<Member>,
     pub now: Time,
-    /// Part of the packets that get lost, each way.
+    /// Fraction of packets lost in each direction.
     pub loss: f64,
-    /// Shortest and longest way of a packet.
+    /// Minimum and maximum one-way packet delay.
     pub delay: (Duration, Duration),
-    /// What members say about failures: when, who, whom.
+    /// Logged failure events: time, reporting member, kind and target.
     pub said: Vec<(Time, u32, Said, String)>,
     events: BinaryHeap<Reverse<Event>>,
     order: u64,
@@ -175,7 +177,7 @@ impl Pool {
         pool
     }
 
-    /// One more member, who knows nobody. Returns its index.
+    /// Adds a member that has not joined yet and returns its index.
     pub fn add(&mut self) -> u32 {
         let index = self.members.len() as u32;
         let config = (self.config)(name_of(index), address_of(index));
@@ -203,7 +205,8 @@ impl Pool {
         );
     }
 
-    /// Lets time pass until `done` or `end`; true when done. `done` is asked after every step of `step`.
+    /// Runs until `done` returns true or the time is `end`, checking after each `step`. Returns the
+    /// last result of `done`.
     pub fn until(&mut self, end: Time, step: Duration, mut done: impl FnMut(&Pool) -> bool) -> bool {
         while self.now < end {
             if done(self) {
@@ -214,7 +217,7 @@ impl Pool {
         done(self)
     }
 
-    /// Lets time pass.
+    /// Runs the simulation until `end`.
     pub fn run(&mut self, end: Time) {
         while let Some(Reverse(event)) = self.events.peek() {
             if event.at > end {
@@ -227,7 +230,7 @@ impl Pool {
         self.now = end;
     }
 
-    /// Everybody who is up holds exactly those who are up for alive.
+    /// Returns whether every running member considers exactly the running members alive.
     pub fn is_converged(&self) -> bool {
         let up = self.members.iter().filter(|member| member.up).count();
         let agrees = |member: &Member| {
@@ -298,14 +301,14 @@ impl Pool {
         self.after(by);
     }
 
-    /// Carries out what a member wants after it was called.
+    /// Executes a member's pending outputs.
     fn after(&mut self, index: u32) {
         let outputs: Vec<Output> = self.get_mut(index).swim.outputs().collect();
         for output in outputs {
             match output {
                 Output::Packet { to, bytes } => self.send(index, to.address, bytes),
                 Output::Dial(dial) => self.dial(index, dial),
-                // nobody has the name of another here
+                // There are no name conflicts in this simulation.
                 Output::LookUp { .. } => {}
                 Output::Log { text, .. } => self.listen(index, &text),
             }
@@ -341,7 +344,7 @@ impl Pool {
         }
     }
 
-    /// Streams do not lose bytes, they become late; a stream that is too late has failed.
+    /// Starts a stream. Loss only delays it, but a stream that misses its deadline fails.
     fn dial(&mut self, by: u32, dial: Dial) {
         let to = index_of(dial.to);
         if !self.reaches(by, to) {
@@ -372,7 +375,8 @@ impl Pool {
         self.rng.random_range(short..=long)
     }
 
-    /// One way of a stream that is acknowledged: both ways may have to be tried again.
+    /// Returns the one-way delay of acknowledged stream data, retransmitting if the data or its ack
+    /// is lost.
     fn stream_way(&mut self, retry: Duration) -> Duration {
         let (mut time, mut wait) = (self.way(), retry);
         while self.is_lost() || self.is_lost() {
@@ -388,7 +392,7 @@ impl Pool {
     }
 }
 
-/// A LAN pool whose packets are not compressed: that costs time and is no part of what is simulated.
+/// Returns a LAN configuration without compression, which is slow and irrelevant to the simulation.
 pub fn lan(name: String, address: SocketAddr) -> Config {
     Config { compression: false, ..Config::new(name, address, Timing::lan()) }
 }

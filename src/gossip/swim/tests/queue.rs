@@ -1,4 +1,4 @@
-//! The queue of broadcasts and the scaling laws, against recorded numbers.
+//! Tests the broadcast queue and scaling formulas against recorded values.
 
 use super::super::suspicion;
 use super::*;
@@ -12,7 +12,7 @@ fn the_recorded_trace_of_the_queue_is_reproduced() {
         let field = |key: &str| step[key].as_u64().unwrap_or_default() as usize;
         if step["op"] == "queue" {
             let name = step["name"].as_str().expect("a name");
-            // Messages are told apart by their first byte.
+            // Messages are identified by their first byte.
             let mut message = vec![0; field("msg_len")];
             message[0] = name.as_bytes()[0];
             queue.queue((step["type"] == "named").then_some(name), message.into());
@@ -56,7 +56,7 @@ fn a_broadcast_tells_when_it_is_done() {
     let mut queue = Broadcasts::new();
     let first = queue.queue(Some("n"), Bytes::from_static(b"first"));
     let second = queue.queue(Some("n"), Bytes::from_static(b"second"));
-    assert!(!queue.is_queued(first), "replaced by the news of the same name");
+    assert!(!queue.is_queued(first), "replaced by a message with the same name");
     assert_eq!((queue.pull(2, 8, 2), queue.is_queued(second)), (vec![Bytes::from_static(b"second")], true));
     assert_eq!((queue.pull(2, 8, 2).len(), queue.is_queued(second)), (1, false));
     assert!(queue.is_empty());
@@ -70,6 +70,6 @@ fn a_broadcast_tells_when_it_is_done() {
     assert_eq!(
         left.iter().map(|message| message[0]).collect::<Vec<_>>(),
         [6, 5, 4, 3, 2, 1, 0],
-        "the most told went first"
+        "the most transmitted messages are pruned first"
     );
 }

@@ -1,10 +1,11 @@
-//! What real agents were told, and what they answered (`stimuli` of the vectors): ours answers the same.
+//! Replays the `stimuli` test vectors and checks that Tribune responds as the recorded Consul
+//! agents did.
 
 use super::*;
 use crate::keyring::Keyring;
 use crate::wire::StreamMessage;
 
-/// Ours in the place of the recorded one.
+/// Returns a node configured like the recorded one.
 fn member(stimulus: &Value) -> One {
     let to = stimulus["to"].as_str().expect("a receiver");
     let mut member = One::new(|config| {
@@ -23,7 +24,7 @@ fn member(stimulus: &Value) -> One {
     member
 }
 
-/// Answers of a member to a packet, taken apart.
+/// Delivers a packet and returns the decoded replies.
 fn packet_answers(member: &mut One, bytes: &[u8]) -> Vec<(SocketAddr, String)> {
     member.gets(at(9), bytes);
     let opened = member.packets().into_iter().map(|(to, message)| match &*message {
@@ -33,7 +34,7 @@ fn packet_answers(member: &mut One, bytes: &[u8]) -> Vec<(SocketAddr, String)> {
     opened.collect()
 }
 
-/// Answer of a member to a stream: its bytes.
+/// Delivers a stream and returns the sealed reply.
 fn stream_answer(member: &mut One, bytes: &[u8]) -> Option<Vec<u8>> {
     let layers = member.swim.layers().clone();
     let message = layers.stream_reader(false).read(bytes).and_then(|message| message.ok_or(wire::Error::Short));
@@ -84,7 +85,7 @@ fn stimuli_are_answered_as_recorded() {
         } else if expect.starts_with("no reply") {
             assert_eq!(packet_answers(&mut member, &bytes), [], "{name}");
         } else {
-            // What the layer above answers, and indirect pings, which have tests of their own.
+            // Skip messages for the Serf layer and indirect pings, which have their own tests.
             assert!(
                 bytes[0] == kind::USER || bytes[0] == kind::INDIRECT_PING || name.contains("graceful leave"),
                 "{name}"
@@ -124,7 +125,7 @@ fn an_indirect_ping_is_relayed_and_its_outcome_told() {
         }
         member.hears(at(3), &Message::Ack(wire::Ack { seq: 1, payload: b"x" }));
         member.passes(ms(1000));
-        assert_eq!(member.packets(), [], "one answer is enough");
+        assert_eq!(member.packets(), [], "only one reply is sent");
     }
 }
 

@@ -1,9 +1,9 @@
-//! The rules for rumours one by one (`spec/gossip.md` 3.6-3.9), as tables: what is known, what is said, what follows.
+//! Table tests for the SWIM state transitions (`spec/gossip.md` 3.6-3.9).
 
 use super::*;
 use State::{Alive, Dead, Left, Suspect};
 
-/// Member `m` at 127.0.0.2 is brought into a state with incarnation 5.
+/// Returns a node that knows member `m` at 127.0.0.2 in `state` with incarnation 5.
 fn knows(state: State, change: impl FnOnce(&mut Config)) -> One {
     let mut one = One::new(change);
     one.meets("m", 2, 5);
@@ -31,7 +31,7 @@ fn dead<'a>(node: &'a str, incarnation: u32, from: &'a str) -> Message<'a> {
 #[test]
 fn what_is_said_of_others_changes_what_we_believe() {
     let alive = |incarnation| alive("m", 2, incarnation);
-    // known, said, believed then, told to the layer above, passed on
+    // Initial state, message, resulting state, delegate notifications, rebroadcasts.
     type Case<'a> = (State, Message<'a>, State, &'a [&'a str], &'a [&'a str]);
     let cases: &[Case] = &[
         (Alive, alive(5), Alive, &[], &[]),
@@ -54,8 +54,8 @@ fn what_is_said_of_others_changes_what_we_believe() {
         (Suspect, dead("m", 4, "n"), Suspect, &[], &[]),
         (Alive, dead("m", 5, "m"), Left, &["left m"], &["dead m 5 from m"]),
         (Dead, dead("m", 6, "m"), Dead, &[], &[]),
-        (Alive, suspect("stranger", 1, "n"), Alive, &[], &[]),
-        (Alive, dead("stranger", 1, "n"), Alive, &[], &[]),
+        (Alive, suspect("unknown", 1, "n"), Alive, &[], &[]),
+        (Alive, dead("unknown", 1, "n"), Alive, &[], &[]),
     ];
     for (known, said, believed, told, passed) in cases {
         let mut one = knows(*known, |_| {});
@@ -86,7 +86,8 @@ fn what_is_said_of_ourselves_is_refuted() {
         assert_eq!(one.waiting(), *passed, "{said:?}");
         assert_eq!(one.swim.health_score(), *health, "{said:?}");
     }
-    // The same incarnation with other meta data is refuted, too: two of us are about.
+    // The same incarnation with different metadata is also refuted, because it indicates a
+    // duplicate node.
     let mut one = knows(Alive, |_| {});
     let Message::Alive(mut other) = alive("srv1", 1, 1) else { unreachable!() };
     other.meta = b"other";
@@ -94,19 +95,20 @@ fn what_is_said_of_ourselves_is_refuted() {
     assert_eq!(one.waiting(), ["alive srv1 2"]);
 }
 
-/// Nobody refutes what is said of an earlier incarnation, so whoever still believes it is told.
+/// A node does not refute messages about an older incarnation, so the sender must be corrected
+/// directly.
 #[test]
 fn who_takes_the_living_for_dead_is_set_right() {
     let cases: &[(State, Message, &[&str])] = &[
         (Alive, dead("m", 4, "n"), &["alive m 5"]),
         (Alive, dead("srv1", 0, "n"), &["alive srv1 1"]),
-        // a doubt may pass, and it has a deadline that brings the word above
+        // A stale suspicion is not corrected. If it times out, the resulting dead message is.
         (Alive, suspect("m", 4, "n"), &[]),
         (Suspect, dead("m", 4, "n"), &[]),
         (Dead, dead("m", 4, "n"), &[]),
         (Alive, dead("m", 4, "m"), &["alive m 5"]),
         (Alive, dead("m", 4, "srv1"), &[]),
-        (Alive, dead("m", 4, "stranger"), &[]),
+        (Alive, dead("m", 4, "unknown"), &[]),
     ];
     for (known, said, told) in cases {
         let mut one = knows(*known, |_| {});
@@ -118,7 +120,7 @@ fn who_takes_the_living_for_dead_is_set_right() {
         let told: Vec<_> = told.iter().map(|text| (to, (*text).to_owned())).collect();
         assert_eq!(answers, told, "{known:?}, {said:?}");
     }
-    // News that are on their way already get there by themselves.
+    // No correction is needed while an alive broadcast is queued.
     let mut one = knows(Alive, |_| {});
     one.now += one.swim.config().timing.gossip_interval;
     one.meets("m", 2, 6);
@@ -126,7 +128,7 @@ fn who_takes_the_living_for_dead_is_set_right() {
     assert_eq!(one.packets(), []);
 }
 
-/// Nobody probes the dead, so one that is back has to hear that it must refute.
+/// Dead members are not probed, so one that comes back must be notified that it has to refute.
 #[test]
 fn the_dead_who_ask_are_told_what_they_are() {
     for (state, told) in
@@ -212,12 +214,12 @@ fn a_member_that_moved_takes_its_name_when_its_old_address_is_given_up() {
     for (from, word) in [("n", "dead k"), ("k", "left k")] {
         let mut one = begin();
         one.hears(at(3), &suspect("k", 7, "n"));
-        assert_eq!(one.swim.node("k").expect("known").address, at(4), "it may still answer");
+        assert_eq!(one.swim.node("k").expect("known").address, at(4), "the old address may still respond");
         one.hears(at(3), &dead("k", 7, from));
         assert_eq!(one.notes.take(), [word, "joined k"]);
         assert_eq!((one.swim.node("k").expect("known").address, one.state("k")), (at(5), Some(Alive)));
     }
-    // the old one is heard of after all
+    // The old address refutes after all.
     let mut one = begin();
     one.hears(at(3), &suspect("k", 7, "n"));
     one.hears(at(4), &said(4, 8, b"id"));
@@ -258,7 +260,8 @@ fn members_that_cannot_be_are_ignored() {
 
 #[test]
 fn a_suspicion_ripens_sooner_when_others_share_it() {
-    // Ten members: 4 s at least, 24 s at most, two confirmations wanted (`suspicion_remaining`).
+    // With ten members the timeout is 4 s to 24 s, and two confirmations are expected
+    // (`suspicion_remaining`).
     let cases: &[(&[&str], u64)] =
         &[(&[], 24_000), (&["p2"], 11_381), (&["p2", "p3"], 4_000), (&["p2", "p2", "n"], 11_381)];
     for (accusers, time) in cases {
@@ -267,7 +270,7 @@ fn a_suspicion_ripens_sooner_when_others_share_it() {
             config.timing.indirect_checks = 0;
             config.stream_pings = false;
         });
-        // Probing is not what this is about.
+        // Disable probing.
         one.swim.timers = Timers::default();
         one.meets("m", 2, 5);
         for number in 3..11 {
@@ -293,7 +296,7 @@ fn news_of_a_suspicion_are_passed_on_once_per_accuser() {
     for number in 4..9 {
         one.meets(["p4", "p5", "p6", "p7", "p8"][usize::from(number) - 4], number, 1);
     }
-    // Only known after the pool grew: a new suspicion.
+    // Start a new suspicion now that the pool is larger.
     one.meets("m", 2, 6);
     one.hears(at(3), &suspect("m", 6, "n"));
     one.quiet();
@@ -332,7 +335,7 @@ fn a_leave_is_done_when_it_was_told_often_enough() {
 
     let mut alone = One::new(|_| {});
     alone.swim.leave(alone.now, &mut alone.notes);
-    assert!(alone.swim.is_leave_done(), "nobody to tell");
+    assert!(alone.swim.is_leave_done(), "no peers to notify");
 }
 
 #[test]
@@ -367,7 +370,7 @@ fn a_pool_does_not_grow_without_end() {
     one.meets("made-up-1", 3, 2);
     one.quiet();
     one.meets("made-up-2", 2, 2);
-    assert_eq!(one.waiting(), ["alive made-up-2 2"], "those who are in are heard");
+    assert_eq!(one.waiting(), ["alive made-up-2 2"], "existing members can still be updated");
 }
 
 #[test]
@@ -379,9 +382,9 @@ fn nobody_wakes_up_for_gossip_while_there_is_nothing_to_tell_or_nobody_to_hear_i
     one.notes.waiting.push(Bytes::from_static(b"alone"));
     assert!(!gossips(&one));
     one.meets("srv2", 2, 1);
-    assert!(gossips(&one), "a new member and a message of the layer above");
+    assert!(gossips(&one), "a new member and a message from the delegate");
     one.quiet();
-    assert!(gossips(&one), "the message of the layer above");
+    assert!(gossips(&one), "the message from the delegate");
     one.passes(Duration::from_secs(1));
-    assert!(!gossips(&one), "all is told");
+    assert!(!gossips(&one), "all broadcasts are sent");
 }

@@ -1,11 +1,11 @@
-//! Pools with an injected clock: what must hold under loss, delay, partitions and deaths.
+//! Simulated pools: properties that must hold under loss, delay, partitions and crashes.
 
 use super::pool::{Pool, Said, index_of, lan, name_of};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A LAN pool without back-up by streams, so that loss is felt.
+/// Returns a LAN configuration without TCP fallback pings, so that packet loss has an effect.
 fn packets_only(name: String, address: SocketAddr) -> Config {
     let timing = Timing { push_pull_interval: Duration::from_secs(10), ..Timing::lan() };
     Config { timing, stream_pings: false, ..lan(name, address) }
@@ -44,7 +44,7 @@ fn strangers_become_a_pool_through_one_of_them() {
 
 #[test]
 fn a_killed_member_is_dead_for_everybody_in_time() {
-    // The shortest and the longest suspicion, a round of probes before it, dissemination after it.
+    // Allow for a probe round, the maximum suspicion timeout and dissemination.
     for (n, loss, seed) in [(3, 0.0, 1), (10, 0.0, 2), (10, 0.05, 3), (100, 0.0, 4), (100, 0.05, 5)] {
         let mut pool = Pool::acquainted(n, seed, lan);
         pool.loss = loss;
@@ -65,7 +65,7 @@ fn a_killed_member_is_dead_for_everybody_in_time() {
             .filter(|(_, whom)| *whom == 1)
             .map(|(time, _)| *time)
             .min();
-        assert!(first.expect("somebody saw it") - start >= min, "{n} members: not before the shortest suspicion");
+        assert!(first.expect("a member detected it") - start >= min, "{n} members: not before the shortest suspicion");
         assert!(pool.said.iter().any(|(_, _, said, whom)| *said == Said::Suspects && *whom == name_of(1)));
     }
 }
@@ -102,7 +102,8 @@ fn sides_that_were_parted_find_together_again() {
         for member in &mut pool.members {
             member.side = 0;
         }
-        // The dead hear gossip for 30 s only; then somebody has to join again, as `serf` does every 30 s.
+        // Dead members only receive gossip for 30 s. After that a new join is needed, which `serf`
+        // attempts every 30 s.
         pool.join(0, n as u32 - 1);
         let healed = pool.now;
         assert!(pool.until(healed + 60 * SECOND, SECOND, Pool::is_converged), "{n} members healed");
@@ -130,7 +131,7 @@ fn one_who_takes_the_living_for_dead_does_not_stay_alone_with_it() {
         config.timing.push_pull_interval = Duration::ZERO;
         config
     }
-    // What the others know of the accused may be newer than what the accuser knows.
+    // The other members may know a newer incarnation of the accused than the accuser does.
     for (told, newest) in [(true, 9), (false, 1), (false, 9)] {
         let mut pool = Pool::acquainted(6, 12, without_full_exchanges);
         pool.run(5 * SECOND);
@@ -171,7 +172,7 @@ fn incarnations_of_a_member_never_fall_anywhere() {
 fn a_slow_member_doubts_itself_and_not_the_others() {
     let mut pool = Pool::acquainted(20, 11, packets_only);
     pool.run(5 * SECOND);
-    // Whatever it sends is lost: it is alone on its side, but its neighbours are not suspected by each other.
+    // Isolate member 0. The other members must not suspect each other.
     pool.members[0].side = 1;
     pool.run(pool.now + 20 * SECOND);
     assert!(pool.members[0].swim.health_score() > 3, "score {}", pool.members[0].swim.health_score());
@@ -198,7 +199,7 @@ fn a_member_that_leaves_is_left_for_everybody_and_forgotten_later() {
     assert!(pool.until(now + 120 * SECOND, SECOND, |pool| {
         pool.members.iter().enumerate().all(|(index, member)| index == 3 || member.swim.member_count() == 19)
     }));
-    assert_eq!(pool.said, [], "nobody suspects who said goodbye");
+    assert_eq!(pool.said, [], "a member that left is not suspected");
 }
 
 #[test]

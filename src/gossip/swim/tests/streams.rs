@@ -1,10 +1,11 @@
-//! Streams, probes step by step, and packets from strangers.
+//! Tests for streams, individual probe steps and untrusted packets.
 
 use super::*;
 use crate::wire::{PushPull, StreamMessage};
 use proptest::prelude::*;
 
-/// A state as it arrives on a stream: member, number of its address, incarnation, state, versions.
+/// Builds a received push/pull state from rows of name, last address octet, incarnation, state and
+/// versions.
 fn state(join: bool, rows: &[(&str, u8, u32, State, Versions)], user: &[u8]) -> PushPull {
     let node = |&(name, number, incarnation, state, versions): &(&str, u8, u32, State, Versions)| Node {
         name: name.into(),
@@ -37,7 +38,7 @@ fn a_full_exchange_makes_two_pools_one() {
 
     let request = two.swim.stream_request(&join, &mut two.notes);
     let answer = one.swim.accept_stream(one.now, at(2), Ok(StreamMessage::PushPull(read(&request))), &mut one.notes);
-    assert_eq!(one.notes.take(), Vec::<String>::new(), "nothing is merged before the answer is written");
+    assert_eq!(one.notes.take(), Vec::<String>::new(), "nothing is merged before the reply is written");
     let reply = Ok(StreamMessage::PushPull(read(&answer.reply.expect("our state"))));
     one.swim.merge(one.now, at(2), *answer.merge.expect("their state"), &mut one.notes).expect("welcome");
     two.swim.stream_reply(two.now, at(1), &join, reply, &mut two.notes).expect("welcome");
@@ -115,13 +116,13 @@ fn answers_that_do_not_fit_are_errors() {
             "dial tcp 127.0.0.2:8301: connection refused",
         ),
         (&join, Ok(StreamMessage::Failure("no".into())), "remote error: no"),
-        (&join, Ok(StreamMessage::Ack { seq: 1 }), "the answer is of another kind than the question"),
+        (&join, Ok(StreamMessage::Ack { seq: 1 }), "reply type does not match the request"),
         (&ping, Ok(StreamMessage::Ack { seq: 5 }), "sequence number from ack (5) doesn't match ping (4)"),
     ];
     for (exchange, reply, error) in cases {
         let mut one = srv2();
         assert_eq!(one.swim.stream_reply(one.now, at(2), exchange, reply, &mut one.notes), Err(error.into()));
-        assert_eq!(one.logs().len(), usize::from(exchange != &join), "a join tells its caller");
+        assert_eq!(one.logs().len(), usize::from(exchange != &join), "a join error is returned, not logged");
     }
 }
 
@@ -157,9 +158,9 @@ fn a_direct_answer_in_time_feeds_coordinates() {
     one.hears(to, &ack(seq));
     assert_eq!(one.notes.take(), [format!("ping {name} 30ms {}", hex(b"here"))]);
     one.hears(to, &ack(seq));
-    assert_eq!(one.notes.take(), Vec::<String>::new(), "an answer counts once");
+    assert_eq!(one.notes.take(), Vec::<String>::new(), "an ack counts once");
     one.passes(ms(700));
-    assert_eq!(one.packets(), [], "nobody else is asked");
+    assert_eq!(one.packets(), [], "no indirect pings are sent");
 }
 
 #[test]
@@ -184,7 +185,7 @@ fn a_late_probe_asks_others_and_tries_a_stream() {
         "{asked:?}"
     );
 
-    // An answer through a helper ends the probe, but tells nothing of the distance.
+    // An indirect ack ends the probe but provides no RTT sample.
     one.hears(at(6), &ack(seq));
     one.passes(ms(499));
     assert_eq!((one.state(&name), one.notes.take()), (Some(State::Alive), vec![]));
@@ -192,7 +193,7 @@ fn a_late_probe_asks_others_and_tries_a_stream() {
 
 #[test]
 fn a_failed_probe_ends_in_suspicion_and_costs_health() {
-    // peers, nacks that come, health then
+    // Peers, nacks received, resulting health score.
     for (peers, nacks, health) in [(1, 0, 1), (5, 3, 0), (5, 1, 2), (5, 0, 3), (3, 2, 0), (3, 0, 2)] {
         let (mut one, _, seq, name) = probing(peers, |config| config.stream_pings = false);
         one.passes(ms(600));
@@ -214,7 +215,7 @@ fn a_stream_saves_a_member_that_packets_do_not_reach() {
     one.passes(ms(600));
     let exchange = Exchange::Ping { seq, node: name.as_str().into() };
     assert!(one.swim.stream_request(&exchange, &mut one.notes).starts_with(&[kind::PING]));
-    one.swim.stream_reply(one.now, to, &exchange, Ok(StreamMessage::Ack { seq }), &mut one.notes).expect("answered");
+    one.swim.stream_reply(one.now, to, &exchange, Ok(StreamMessage::Ack { seq }), &mut one.notes).expect("acked");
     one.swim.outputs.clear();
     one.passes(ms(400));
     assert_eq!((one.state(&name), one.swim.health_score()), (Some(State::Alive), 0));
@@ -230,7 +231,7 @@ fn a_suspect_is_told_when_it_is_probed() {
     one.passes(ms(1000));
     let packets: Vec<_> = one.packets().iter().map(|(to, message)| (*to, say(message))).collect();
     assert_eq!(packets, [(to, format!("ping {name} #2 + suspect {name} 1 from srv1"))]);
-    // Old peers do not take streams, nacks and checksums.
+    // Old peers do not support TCP pings, nacks or checksums.
     let mut old = One::new(|config| config.timing.gossip_interval = Duration::ZERO);
     old.hears(
         at(2),
