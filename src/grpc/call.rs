@@ -1,4 +1,4 @@
-//! Calls with one message from the caller, and what every method does with them.
+//! Shared plumbing for unary and server-streaming calls: tokens, authorization and error mapping.
 
 use crate::codec::Messages;
 use crate::services::{Answer, Port};
@@ -17,15 +17,15 @@ use tribune_server::Endpoint;
 use tribune_types::Error;
 use tribune_types::error::ErrorKind;
 
-/// Metadata with the token.
+/// The metadata key that carries the ACL token.
 pub const TOKEN: &str = "x-consul-token";
 
-/// The token of a call; empty without one.
+/// Returns the request's ACL token, or an empty string if it has none.
 pub fn token<T>(request: &tonic::Request<T>) -> String {
     request.metadata().get(TOKEN).and_then(|token| token.to_str().ok()).unwrap_or_default().to_owned()
 }
 
-/// An error as gRPC has it.
+/// Converts an error to a gRPC status.
 pub fn status(error: &Error) -> Status {
     let message = status_message(&error.text);
     match error.kind {
@@ -50,39 +50,39 @@ pub async fn revoked(agent: &Agent, token: &str, is_allowed: impl Fn(&Authorizer
     Status::permission_denied("Permission denied: the token may no longer write the service")
 }
 
-/// Whether a token has `service:write` on at least one service.
+/// Returns whether a token has `service:write` on at least one service.
 pub fn writes_some_service(who: &Authorizer) -> bool {
     who.allows_any(Resource::Service, Access::Write)
 }
 
-/// What was asked, and by whom.
+/// A decoded request with the caller's token and the agent that serves it.
 pub struct Call<In> {
-    /// The agent that answers.
+    /// The agent that serves the call.
     pub agent: Agent,
-    /// What its DNS server knows.
+    /// The data source for DNS queries.
     pub names: AgentSource,
-    /// The token of the caller.
+    /// The caller's ACL token.
     pub token: String,
-    /// What was sent.
+    /// The request message.
     pub message: In,
 }
 
 impl<In> Call<In> {
-    /// Asks as the caller.
+    /// Makes an RPC through the agent and converts its error to a gRPC status.
     pub async fn ask<M: Endpoint>(&self, args: M::Args) -> Result<M::Reply, Status> {
         self.agent.call::<M>(args).await.map_err(|error| status(&error))
     }
 
-    /// Only those may ask who have to do with services.
+    /// Requires the caller to have `service:write` on at least one service.
     pub async fn may_write_some_service(&self) -> Result<(), Status> {
         require_service_write(&self.agent, &self.token).await.map_err(|error| status(&error))
     }
 }
 
-/// Messages that go on to come.
+/// The response stream of a server-streaming call.
 pub type Replies<Out> = BoxStream<'static, Result<Out, Status>>;
 
-/// A method, for the library that speaks gRPC.
+/// Adapts a handler function to tonic's service traits.
 struct Handler<In, Out, F> {
     port: Port,
     answer: fn(Call<In>) -> F,
@@ -140,7 +140,7 @@ fn server<Out: Message + 'static, In: Message + Default + 'static>() -> tonic::s
     tonic::server::Grpc::new(Messages::new(ValueLimit::DEFAULT)).max_decoding_message_size(MAX_REQUEST_BYTES)
 }
 
-/// Answers a call with one message.
+/// Serves a unary call.
 pub fn unary<In, Out, F>(port: Port, request: Request<Incoming>, answer: fn(Call<In>) -> F) -> Answer
 where
     In: Message + Default + 'static,

@@ -1,4 +1,5 @@
-//! Messages of gRPC, for any pair of types. What cannot be read is the fault of who sent it: the codec of the library calls it ours.
+//! A protobuf codec for any pair of message types. Unlike tonic's codec, it reports a malformed
+//! request as the client's error instead of an internal one.
 
 use prost::Message;
 use prost::bytes::Buf;

@@ -1,5 +1,6 @@
-//! What programs ask that run an Envoy without an agent beside them: which servers there are, how an Envoy begins, roots, certificates and
-//! tokens (`spec/mesh.md` 17). Field numbers are those of `hashicorp.consul.*`.
+//! The services used by consul-dataplane, which runs Envoy without a local agent: server discovery,
+//! Envoy bootstrap, CA roots, certificate signing and ACL login (`spec/mesh.md` 17). Field numbers
+//! match the `hashicorp.consul.*` protobuf packages.
 
 use crate::call::{Call, Replies};
 use futures::StreamExt;
@@ -14,7 +15,7 @@ use tribune_types::ca::{CaRoot, CaSignRequest};
 use tribune_types::requests::{DcRequest, NodeRequest};
 use tribune_types::{GoDuration, QueryOptions};
 
-/// A message without fields that anybody reads.
+/// A message with no fields, or whose fields are all ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Nothing {}
 
@@ -32,7 +33,8 @@ pub struct Feature {
     supported: bool,
 }
 
-/// Watching servers, certificates at the edge, the beginnings of Envoys; and FIPS, which is Enterprise.
+/// Supported features: watching servers, edge certificate management and Envoy bootstrap. FIPS (4)
+/// is Enterprise only.
 const FEATURES: [(i32, bool); 4] = [(1, true), (2, true), (3, true), (4, false)];
 
 /// `DataplaneService/GetSupportedDataplaneFeatures`.
@@ -48,7 +50,7 @@ pub struct BootstrapRequest {
     node_id: String,
     #[prost(string, tag = "2")]
     node_name: String,
-    /// What older programs call the id of the proxy.
+    /// The proxy ID as sent by older clients.
     #[prost(string, tag = "3")]
     service_id: String,
     #[prost(string, tag = "6")]
@@ -82,7 +84,7 @@ pub async fn bootstrap(call: Call<BootstrapRequest>) -> Result<BootstrapReply, S
     let id = if proxy_id.is_empty() { service_id } else { proxy_id };
     let node = if node_name.is_empty() { node_id } else { node_name };
     if id.is_empty() || node.is_empty() {
-        return Err(Status::invalid_argument("the ids of a node and of a proxy are required"));
+        return Err(Status::invalid_argument("a node ID or name and a proxy ID are required"));
     }
     let query = QueryOptions { token: call.token.clone(), ..QueryOptions::default() };
     let args = NodeRequest { node: node.clone(), merge_central_config: true, query, ..NodeRequest::default() };
@@ -127,12 +129,12 @@ pub struct Server {
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct WatchServers {
-    /// Addresses for other datacenters.
+    /// Whether to return WAN addresses.
     #[prost(bool, tag = "1")]
     wan: bool,
 }
 
-/// The servers that live, as gossip knows them.
+/// Returns the alive servers of the local datacenter according to gossip.
 fn servers(agent: &Agent, wan: bool) -> Servers {
     let own = agent.config().datacenter.to_lowercase();
     let members = if wan { agent.members_wan() } else { agent.members() };
@@ -153,10 +155,10 @@ fn servers(agent: &Agent, wan: bool) -> Servers {
     Servers { servers }
 }
 
-/// `ServerDiscoveryService/WatchServers`: the servers now, and again whenever they are others.
+/// `ServerDiscoveryService/WatchServers`: streams the current servers and every change.
 pub async fn watch_servers(call: Call<WatchServers>) -> Result<Replies<Servers>, Status> {
     let pool = if call.message.wan { call.agent.wan() } else { Some(call.agent.lan()) };
-    let pool = pool.ok_or_else(|| Status::unavailable("only servers know the servers of other datacenters"))?;
+    let pool = pool.ok_or_else(|| Status::unavailable("WAN addresses are only available from servers"))?;
     let changes = pool.changes();
     let state = (call, changes, None::<Servers>);
     let all = futures::stream::unfold(state, |(call, mut changes, last)| async move {
@@ -200,24 +202,24 @@ pub struct Root {
     active: bool,
 }
 
-/// How long a question about roots waits for others.
+/// Wait time of the blocking query for CA roots.
 const WAIT: GoDuration = GoDuration::secs(300);
 
-/// `ConnectCAService/WatchRoots`: the roots now, and again whenever they are others.
+/// `ConnectCAService/WatchRoots`: streams the current CA roots and every change.
 pub async fn watch_roots(call: Call<Nothing>) -> Result<Replies<Roots>, Status> {
     let start = Some((call, 0, None::<Roots>));
     let all = futures::stream::unfold(start, |state| async move {
         let (call, index, last) = state?;
         Some(match next_roots(&call, index, last.as_ref()).await {
             Ok((roots, index)) => (Ok(roots.clone()), Some((call, index, Some(roots)))),
-            // nothing comes after a refusal
+            // An error ends the stream.
             Err(status) => (Err(status), None),
         })
     });
     Ok(all.boxed())
 }
 
-/// Roots that are others than the last ones.
+/// Runs blocking queries until the roots differ from `last`.
 async fn next_roots(call: &Call<Nothing>, mut index: u64, last: Option<&Roots>) -> Result<(Roots, u64), Status> {
     loop {
         call.may_write_some_service().await?;

@@ -1,4 +1,5 @@
-//! Envoy's configuration (`spec/mesh.md` 13.1): one stream for each Envoy, on which it asks and is told of every change.
+//! The xDS aggregated discovery service (`spec/mesh.md` 13.1). Each Envoy opens one delta ADS
+//! stream, subscribes to resources and receives every change.
 
 use crate::call;
 use crate::codec::Messages;
@@ -19,7 +20,8 @@ use tribune_types::{Error, NodeService};
 use tribune_xds::messages::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Node};
 use tribune_xds::{Exchange, Translator};
 
-/// Largest request: a whole description of an Envoy has 60 KB, and names of 100,000 resources fit in.
+/// Maximum request size. Envoy's node description takes 60 KB, and this leaves space for 100,000
+/// resource names.
 const REQUEST_LIMIT: usize = 16 << 20;
 
 /// Enough for 100,000 names each to subscribe, to unsubscribe and with versions. The nested map is `node.metadata`.
@@ -29,15 +31,15 @@ const REQUEST_VALUES: ValueLimit = ValueLimit { max_values: 300_000, nested: &[1
 const MAX_WAITING_REQUEST_BYTES: usize = 64 << 10;
 const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Responses that Envoy has not read yet.
+/// Maximum number of responses buffered per stream before backpressure applies.
 const UNREAD: usize = 8;
 
-/// The other variant of the protocol, which Envoy speaks when it is configured so.
+/// Rejects state-of-the-world xDS, which Envoy uses unless it is configured for delta xDS.
 pub fn state_of_the_world(_agent: Agent, _request: Request<Incoming>) -> Answer {
     Box::pin(async { Status::unimplemented("not implemented").into_http() })
 }
 
-/// Answers an Envoy for as long as it is there.
+/// Serves a delta xDS stream until Envoy disconnects.
 pub fn delta(agent: Agent, request: Request<Incoming>) -> Answer {
     Box::pin(async move {
         let mut grpc = tonic::server::Grpc::new(Messages::new(REQUEST_VALUES)).max_decoding_message_size(REQUEST_LIMIT);
@@ -61,7 +63,8 @@ impl tonic::server::StreamingService<DeltaDiscoveryRequest> for Told {
         Box::pin(async move {
             let (tell, told) = mpsc::channel(UNREAD);
             tokio::spawn(async move {
-                // Envoy comes back after a while when this ends, and goes on with what it knows meanwhile
+                // When the stream ends, Envoy keeps its current configuration and reconnects after
+                // a backoff.
                 let end = tokio::select! {
                     end = serve(&agent, &token, requests, &tell) => end.err(),
                     () = tell.closed() => None,
@@ -76,7 +79,7 @@ impl tonic::server::StreamingService<DeltaDiscoveryRequest> for Told {
     }
 }
 
-/// The service whose proxy a registration is; gateways stand for themselves.
+/// Returns the service that a proxy represents. A gateway represents itself.
 fn service(registration: &NodeService) -> &str {
     match registration.proxy.destination_service_name.as_str() {
         "" => &registration.service,
@@ -88,7 +91,7 @@ fn is_allowed(who: &Authorizer, service: &str) -> bool {
     who.allows(Resource::Service, Access::Write, service)
 }
 
-/// Refuses versions that are too old; a new one may well work.
+/// Rejects Envoy versions that are too old, and warns about versions that are too new.
 fn look_at(node: &Node) -> Result<(), Status> {
     let version = node.user_agent_build_version.as_ref().and_then(|build| build.version);
     let Some(version) = version.filter(|_| node.user_agent_name == "envoy") else { return Ok(()) };
@@ -97,12 +100,12 @@ fn look_at(node: &Node) -> Result<(), Status> {
         return Err(Status::invalid_argument(format!("Envoy {text} is too old and is not supported by Consul")));
     }
     if (version.major, version.minor) > (1, *ENVOY_MINORS.end()) {
-        tracing::warn!(target: "agent.envoy", proxy = node.id, version = text, "this version of Envoy was not tried");
+        tracing::warn!(target: "agent.envoy", proxy = node.id, version = text, "this Envoy version is newer than any tested version");
     }
     Ok(())
 }
 
-/// The node on which a proxy is registered that has no agent beside it.
+/// Returns the catalog node of a proxy that runs without a local agent.
 fn node_name(node: &Node) -> Option<&str> {
     let name = node.metadata.as_ref()?.fields.get("node_name")?;
     Some(name.text.as_str()).filter(|name| !name.is_empty())
@@ -127,14 +130,14 @@ async fn serve(
     tell: &ResponseSender,
 ) -> Result<(), Status> {
     let denied = |proxy: Option<&str>, error: Error| {
-        tracing::warn!(target: "agent.envoy", proxy, error = error.text, "an Envoy is refused");
+        tracing::warn!(target: "agent.envoy", proxy, error = error.text, "denied an xDS stream");
         call::status(&error)
     };
     call::require_service_write(agent, token).await.map_err(|error| denied(None, error))?;
     let Some(first) = first_message(requests.message()).await? else { return Ok(()) };
     let node = first.node.as_ref().filter(|node| !node.id.is_empty());
     let node =
-        node.ok_or_else(|| Status::invalid_argument("the first request of a stream must say whose it is: node.id"))?;
+        node.ok_or_else(|| Status::invalid_argument("the first request of a stream must set node.id"))?;
     look_at(node)?;
     let proxy = agent.proxy(&node.id, node_name(node), token);
     let registration = tokio::select! {
@@ -142,10 +145,10 @@ async fn serve(
         status = call::revoked(agent, token, call::writes_some_service) => return Err(status),
     };
     let (id, service) = (&registration.id, service(&registration));
-    // resolved again, because the wait may have been long
+    // Resolve the token again, because the wait may have been long.
     let allowed = agent.resolve(token).await.and_then(|who| who.check(Resource::Service, Access::Write, service));
     allowed.map_err(|error| denied(Some(id), error))?;
-    tracing::debug!(target: "agent.envoy", proxy = id, "an Envoy has come");
+    tracing::debug!(target: "agent.envoy", proxy = id, "Envoy connected");
     tokio::select! {
         end = push_updates(agent, &proxy, id, first, requests, tell) => end,
         status = call::revoked(agent, token, |who| is_allowed(who, service)) => Err(status),
@@ -172,7 +175,7 @@ async fn push_updates(
             }
             if let Err(refusal) = exchange.take(request) {
                 let (kind, why) = (refusal.kind, refusal.why);
-                tracing::error!(target: "agent.envoy", proxy = id, ?kind, why, "Envoy does not take a change");
+                tracing::error!(target: "agent.envoy", proxy = id, ?kind, why, "Envoy rejected a configuration update (NACK)");
             }
         }
         while let Some(response) = exchange.respond() {
@@ -187,7 +190,7 @@ async fn push_updates(
             },
             changed = states.changed() => {
                 if changed.is_err() {
-                    return Err(Status::unavailable("the agent is ending"));
+                    return Err(Status::unavailable("the agent is shutting down"));
                 }
                 let state = states.borrow_and_update().clone();
                 let was_over_budget = translator.over_budget() > 0;

@@ -1,17 +1,17 @@
-//! `grpc.health.v1.Health/Check`: whoever gets an answer here can be served.
+//! `grpc.health.v1.Health/Check`. Reports `SERVING` for every known service.
 
 use crate::call::Call;
 use prost::Message;
 use tonic::Status;
 
-/// What is asked: a service of the port; empty for all.
+/// Names the service to check. Empty means the whole server.
 #[derive(Clone, PartialEq, Message)]
 pub struct HealthCheckRequest {
     #[prost(string, tag = "1")]
     service: String,
 }
 
-/// The answer.
+/// The serving status.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HealthCheckResponse {
     #[prost(int32, tag = "1")]
@@ -20,7 +20,7 @@ pub struct HealthCheckResponse {
 
 const SERVING: i32 = 1;
 
-/// Answers a check.
+/// Handles a health check.
 pub async fn check(call: Call<HealthCheckRequest>) -> Result<HealthCheckResponse, Status> {
     match call.message.service.as_str() {
         service if service.is_empty() || crate::services::serves(service) => {

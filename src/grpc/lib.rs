@@ -1,7 +1,8 @@
-//! The gRPC ports of an agent, `ports.grpc` and `ports.grpc_tls` (`spec/mesh.md` 13, 17).
+//! The agent's gRPC server on `ports.grpc` and `ports.grpc_tls` (`spec/mesh.md` 13, 17).
 //!
-//! `listen` owns the sockets, `services` is the table of methods, `call` what they have in common, `codec` turns messages into bytes. `envoy`,
-//! `dataplane`, `names` and `health` answer.
+//! [`FRONTEND`] plugs the server into the agent. `listen` accepts connections and terminates TLS,
+//! and `services` routes each request to its method. The methods are in `envoy` (xDS), `dataplane`,
+//! `dns` and `health`, and share the plumbing in `call` and `codec`.
 
 mod call;
 mod codec;
@@ -16,5 +17,5 @@ pub use services::method_paths;
 
 use tribune_agent::daemon::Frontend;
 
-/// The gRPC ports as a frontend of an agent.
+/// The gRPC server as an agent frontend.
 pub const DOOR: Frontend = Frontend { name: "gRPC", open: |agent, stop| Box::pin(listen::serve(agent, stop)) };

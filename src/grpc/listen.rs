@@ -1,4 +1,4 @@
-//! Sockets and connections of the gRPC ports.
+//! The gRPC listeners: connection limits, TLS and HTTP/2 settings.
 
 use crate::services::{self, Port, Transport};
 use hyper::service::service_fn;
@@ -20,24 +20,26 @@ use tribune_telemetry::limits;
 use tribune_types::Result;
 use tribune_types::address_slots::{AddressSlots, Slot};
 
-/// Connections at a time, and of one address; a proxy has one, and so has another cluster.
+/// Maximum concurrent connections, in total and per client IP. Each proxy and each cluster peer
+/// uses one.
 const CONNECTIONS: usize = 10_000;
 const OF_ADDRESS: usize = 1000;
 
-/// Streams of one connection.
+/// Maximum concurrent streams per connection.
 const STREAMS: u32 = 100;
 
-/// Time for the TLS handshake.
+/// Timeout for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Silence on a connection before a ping, and how long its answer may take.
+/// Idle time before an HTTP/2 keepalive ping, and the timeout for its ack.
 const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Binds `ports.grpc` and `ports.grpc_tls` and serves them until `stop` is set.
 ///
 /// # Errors
-/// `listen tcp 127.0.0.1:8502: bind: address already in use` and the like.
+/// Returns an error if a plaintext address cannot be bound, such as `listen tcp 127.0.0.1:8502:
+/// bind: address already in use`.
 pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Result<JoinHandle<()>> {
     let config = agent.config();
     let mut listeners = JoinSet::new();
@@ -47,9 +49,10 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Result<Join
         for address in addresses {
             let socket = match Socket::bind(address, addresses, &config.unix_sockets, protocol) {
                 Ok(socket) => socket,
-                // servers have that port without being asked, and serve everybody else without it
+                // Servers open this port by default, so failing to bind it must not prevent
+                // startup.
                 Err(error) if is_tls => {
-                    tracing::error!(target: "agent", %error, "other clusters and Envoys cannot reach this agent by TLS");
+                    tracing::error!(target: "agent", %error, "failed to bind the gRPC TLS port; cluster peers and Envoy cannot connect over TLS");
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -60,12 +63,12 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Result<Join
     }
     Ok(tokio::spawn(async move {
         let _ = stop.wait_for(|stop| *stop).await;
-        // proxies go on with what they know, and come back
+        // Proxies keep their current configuration and reconnect.
         listeners.shutdown().await;
     }))
 }
 
-/// Places for connections.
+/// Limits concurrent connections, in total and per client IP.
 #[derive(Clone)]
 struct Places {
     all: Arc<Semaphore>,
@@ -87,7 +90,7 @@ impl Places {
     }
 }
 
-/// Serves connections as long as there are places, each of which has one.
+/// Runs the accept loop, closing connections that exceed the limits.
 async fn accept<F>(socket: Socket, places: Places, serve: impl Fn(Stream) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -123,13 +126,14 @@ async fn secured(agent: Agent, stream: impl AsyncRead + AsyncWrite + Unpin + Sen
     }
     let shaken = async {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        // other clusters ask for a name of the mesh; a reload may bring a certificate for everybody else
+        // Cluster peers use a mesh SNI name. For other clients, look up the config each time
+        // because a reload may add a certificate.
         let (config, transport) = match agent.tls().grpc_for_peers(hello.client_hello().server_name()) {
             Some(config) => (Some(config), Transport::PeeringTls),
             None => (agent.tls().grpc().tls, Transport::Tls),
         };
         let config =
-            config.ok_or_else(|| io::Error::other("there is no certificate for the name that is asked for"))?;
+            config.ok_or_else(|| io::Error::other("no certificate for the requested server name"))?;
         hello.into_stream(config).await.map(|stream| (stream, transport))
     };
     match tokio::time::timeout(HANDSHAKE, shaken).await {
@@ -168,12 +172,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_grpc_ports_have_so_many_places() {
-        // all, and those of one address
+        // The total limit and the per-IP limit.
         for (all, of_address) in [(1, 9), (9, 1)] {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let address = listener.local_addr().expect("an address");
             let places = Places::new(all, of_address);
-            // who is served stays until the client goes
+            // Keep each connection open until the client closes it.
             let serve = |stream: Stream| async move {
                 let Stream::Tcp(mut stream, _) = stream else { return };
                 let _ = stream.read(&mut [0; 1]).await;

@@ -1,4 +1,4 @@
-//! The methods of the port.
+//! Routes gRPC requests to their methods.
 
 use crate::call::{streaming, unary};
 use crate::{dataplane, envoy, health, names};
@@ -13,15 +13,15 @@ use tribune_agent::{Agent, Delegate};
 use tribune_dns::AgentSource;
 use tribune_rpc::peerstream::{self, PeerStreams};
 
-/// An answer on its way.
+/// A pending gRPC response.
 pub type Answer = BoxFuture<'static, Response<Body>>;
 
-/// What answers have at hand.
+/// The state shared by all method handlers.
 #[derive(Clone)]
 pub struct Port {
     /// The agent.
     pub agent: Agent,
-    /// What its DNS server knows.
+    /// The data source for DNS queries.
     pub names: AgentSource,
 }
 
@@ -45,7 +45,7 @@ const ACCESS: &str = "hashicorp.consul.acl.ACLService";
 const NAMES: &str = "hashicorp.consul.dns.DNSService";
 const SERVERS: &str = "hashicorp.consul.serverdiscovery.ServerDiscoveryService";
 
-/// Service, method, and who answers it.
+/// The routing table: service, method and handler.
 const METHODS: [(&str, &str, Method); 11] = [
     (DISCOVERY, "DeltaAggregatedResources", |port, request| envoy::delta(port.agent, request)),
     (DISCOVERY, "StreamAggregatedResources", |port, request| envoy::state_of_the_world(port.agent, request)),
@@ -65,12 +65,13 @@ pub fn method_paths() -> Vec<String> {
     METHODS.iter().map(|(service, method, _)| format!("/{service}/{method}")).collect()
 }
 
-/// Whether there is such a service.
+/// Returns whether `service` is in the routing table.
 pub fn serves(service: &str) -> bool {
     METHODS.iter().any(|(name, ..)| *name == service)
 }
 
-/// Answers a request by its path. Other clusters are served where nobody else can listen: they show secrets.
+/// Routes a request by its path. The peer stream service is only served over TLS, because peers
+/// send secrets.
 pub async fn answer(port: Port, request: Request<Incoming>, transport: Transport) -> Response<Body> {
     let (service, method) = request.uri().path().trim_start_matches('/').split_once('/').unwrap_or_default();
     if service == peerstream::NAME
