@@ -1,4 +1,4 @@
-//! `/v1/agent`: what concerns the agent itself (`spec/http-api.md` 3.2).
+//! `/v1/agent` endpoints that operate on the agent itself (`spec/http-api.md` 3.2).
 
 use super::answer::{Answer, TEXT};
 use super::call::{Call, REASON};
@@ -32,18 +32,18 @@ routes! {
     "/v1/agent/token/" "PUT" token;
 }
 
-/// Content type of the Prometheus text.
+/// Content type of the Prometheus exposition format.
 const PROMETHEUS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-/// Why there is no Prometheus text.
+/// The error message when Prometheus metrics are disabled.
 const NO_PROMETHEUS: &str = "Prometheus is not enabled since its retention time is not positive";
 
-/// Refuses callers without a permission on this agent.
+/// Requires an `agent` permission on this node.
 async fn on_agent(call: &Call<'_>, access: Access) -> Result<()> {
     call.require(Resource::Agent, access, &call.settings.node_name).await
 }
 
-/// A stream of what the caller may read of this agent. It ends when that is no longer so.
+/// Streams a response for as long as the caller has `agent:read`.
 async fn stream_while_permitted<S>(call: &Call<'_>, content_type: HeaderValue, pieces: S) -> Result<Answer>
 where
     S: Stream<Item = Bytes> + Send + 'static,
@@ -94,10 +94,10 @@ async fn reload(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::done())
 }
 
-/// `?enable=`, required.
+/// Parses the required `?enable=` parameter.
 ///
 /// # Errors
-/// 400 when it is missing or no bool.
+/// Returns 400 if it is missing or not a boolean.
 pub fn enable(call: &Call<'_>) -> Result<bool> {
     let text = call.params.get("enable").ok_or_else(|| Error::bad_request("Missing value for enable"))?;
     parse_bool(text).ok_or_else(|| Error::bad_request(format!("Invalid value for enable: {text:?}")))
@@ -184,7 +184,7 @@ async fn force_leave(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::done())
 }
 
-/// Sets one of the agent's own tokens, which exist only while ACLs are on.
+/// Sets one of the agent's own tokens. Requires ACLs to be enabled.
 async fn token(call: &mut Call<'_>) -> Result<Answer> {
     if !call.settings.acl_enabled {
         return Err(Error { status: Some(401), ..Error::acl_disabled() });

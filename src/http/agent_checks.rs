@@ -52,7 +52,7 @@ async fn checks(call: &mut Call<'_>) -> Result<Answer> {
     let node = who.allows(Resource::Node, Access::Read, &call.settings.node_name);
     call.set_filtered(!(node && who.allows_all(Resource::Service, Access::Read)));
     if checks.is_empty() {
-        // Selectors are only looked at when there is something to select from.
+        // Selectors are validated only if there are rows to filter.
         let expression = &call.options.filter;
         with_filter(expression, || check_syntax(expression)).await?;
     } else {
@@ -102,9 +102,9 @@ async fn register(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::done())
 }
 
-/// Settings that follow from others.
+/// Normalizes settings that depend on others.
 pub fn complete(definition: &mut CheckType) {
-    // On by default, and without meaning for other kinds.
+    // It defaults to true but applies only to h2ping checks.
     definition.h2ping_use_tls &= !definition.h2ping.is_empty();
 }
 
@@ -114,7 +114,7 @@ async fn deregister(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::done())
 }
 
-/// Refuses callers who may not change the check of the path.
+/// Requires permission to modify the check named in the path.
 async fn may_change(call: &Call<'_>) -> Result<()> {
     call.agent.check_check_update(&call.authorizer().await?, call.rest)
 }

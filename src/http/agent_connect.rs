@@ -1,4 +1,5 @@
-//! `/v1/agent/connect`: what a proxy or an application of the mesh asks of its agent (`spec/mesh.md` 7).
+//! `/v1/agent/connect`: leaf certificates and connection authorization for proxies and mesh-native
+//! applications (`spec/mesh.md` 7).
 
 use super::answer::Answer;
 use super::call::Call;
@@ -17,7 +18,7 @@ routes! {
     "/v1/agent/connect/authorize" "POST" authorize, NS;
 }
 
-/// What holds when no intention is about a call. The reference does not tell.
+/// Reports the policy that applies when no intention matches. Consul does not send this header.
 static DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-intention-policy");
 
 /// The certificate of a service, with its key.
@@ -54,12 +55,12 @@ impl<'a> LeafView<'a> {
     }
 }
 
-/// The certificate of a service: made by this agent, signed by the servers. With `?ingress` it is also good for the names of services
-/// behind ingress gateways, and for each `host=`.
+/// Returns a service's leaf certificate, whose key this agent generates and which the servers sign.
+/// With `?ingress`, it also covers the ingress DNS names and each `host=`.
 async fn leaf(call: &mut Call<'_>) -> Result<Answer> {
     let service = call.argument("Missing service name")?;
     if !call.datacenter().is_empty() {
-        return Err(Error::bad_request("An agent has certificates for services of its own datacenter alone"));
+        return Err(Error::bad_request("Leaf certificates are only available for the agent's own datacenter"));
     }
     let hosts: Option<Vec<String>> =
         call.params.has("ingress").then(|| call.params.all("host").map(str::to_owned).collect());
@@ -70,7 +71,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&LeafView::of(&cert.body))
 }
 
-/// A connection that a proxy asks about.
+/// The body of an authorize request.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Connection {
@@ -79,7 +80,7 @@ struct Connection {
     client_cert_uri: String,
 }
 
-/// What is decided about it.
+/// The body of an authorize response.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Decision {
@@ -87,7 +88,8 @@ struct Decision {
     reason: String,
 }
 
-/// Who dials is known by his certificate, which the proxy has checked.
+/// Authorizes a connection by the client's SPIFFE ID. The proxy has already verified its
+/// certificate.
 async fn authorize(call: &mut Call<'_>) -> Result<Answer> {
     let wanted: Connection = call.decode(&FieldType::Object(&CONNECT_AUTHORIZE)).await?;
     if wanted.target.is_empty() {
@@ -100,7 +102,8 @@ async fn authorize(call: &mut Call<'_>) -> Result<Answer> {
     };
     call.require(Resource::Service, Access::Write, &wanted.target).await?;
     let (authorized, reason) = call.agent.may_connect(&id.host, &source, &wanted.target, call.token()).await?;
-    // a proxy asks for it, and what is decided about all callers of this cluster says nothing of those of others
+    // Proxies need the default policy itself: a decision about local clients does not apply to
+    // peered ones.
     let policy = if call.agent.is_open_by_default().0 { "allow" } else { "deny" };
     call.set_header(&DEFAULT_POLICY, policy);
     call.json(&Decision { authorized, reason })

@@ -38,11 +38,11 @@ routes! {
 
 static CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 
-/// Wait of a hash query that names none.
+/// Default wait time of a hash-based blocking query.
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
-/// Longest wait of a hash query.
+/// Maximum wait time of a hash-based blocking query.
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// The wait is lengthened by up to this fraction, so that many watchers do not come back at once.
+/// The wait gets up to 1/16 of jitter, so that many watchers do not all return together.
 const JITTER_FRACTION: u32 = 16;
 
 fn may_read(who: &Authorizer, service: &str) -> bool {
@@ -86,7 +86,7 @@ async fn service(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-/// The wait of a query: default, cap, jitter.
+/// Applies the default, the cap and jitter to a wait time.
 fn wait_of(given: GoDuration) -> Duration {
     let wait = if given.0 <= 0 { DEFAULT_WAIT } else { given.to_std().min(MAX_WAIT) };
     wait + wait.mul_f64(rand::rng().random_range(0.0..1.0) / f64::from(JITTER_FRACTION))
@@ -117,7 +117,7 @@ pub(super) struct Definition {
 }
 
 impl Definition {
-    /// The instance and its checks.
+    /// Splits the definition into the service, its checks and its token.
     fn split(self) -> (NodeService, Vec<CheckType>, String) {
         let checks = CheckType::all_of(self.check, self.checks);
         let mut service = NodeService {
@@ -162,7 +162,7 @@ async fn register(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::done())
 }
 
-/// A definition in its parts, unless it is refused.
+/// Validates a definition and splits it into the service, its checks and its token.
 pub(super) fn checked(definition: Definition) -> Result<(NodeService, Vec<CheckType>, String)> {
     let (service, mut checks, token) = definition.split();
     refuse_invalid(&service)?;
@@ -175,7 +175,7 @@ pub(super) fn checked(definition: Definition) -> Result<(NodeService, Vec<CheckT
     Ok((service, checks, token))
 }
 
-/// Refuses a bad definition, in the reference's order.
+/// Validates a service in the same order as Consul.
 fn refuse_invalid(service: &NodeService) -> Result<()> {
     let refuse = |text: String| Err(Error::bad_request(text));
     if service.service.is_empty() {
@@ -198,7 +198,7 @@ fn refuse_invalid(service: &NodeService) -> Result<()> {
     }
 }
 
-/// Refuses bad checks; `what` names them.
+/// Validates checks. `what` names them in the error message.
 fn refuse_invalid_checks(definitions: &[CheckType], what: &str) -> Result<()> {
     for definition in definitions {
         let invalid = |reason| Error::bad_request(format!("Invalid {what}: {reason}"));
@@ -211,7 +211,7 @@ fn refuse_invalid_checks(definitions: &[CheckType], what: &str) -> Result<()> {
     Ok(())
 }
 
-/// The nested definition has the shape of the outer one, which decoding made sure of.
+/// Validates the nested sidecar definition. Decoding has already checked its schema.
 fn refuse_invalid_sidecar(service: &NodeService) -> Result<()> {
     let Some(nested) = &service.connect.sidecar_service else { return Ok(()) };
     let invalid = |reason: String| Error::bad_request(format!("Invalid SidecarService: {reason}"));
@@ -280,7 +280,7 @@ fn wants_text(call: &Call<'_>) -> bool {
     call.params.text("format") == "text" || accept.starts_with("text/plain")
 }
 
-/// The answer of a health endpoint: `text` or the JSON, with `text` as reason.
+/// Responds with `text` or JSON, as the client prefers, and sets `text` as the reason header.
 fn health_answer<T: serde::Serialize>(
     call: &mut Call<'_>,
     status: StatusCode,

@@ -1,4 +1,4 @@
-//! What a handler answers with, and the body that goes out.
+//! The response type of handlers, response bodies, and gzip compression.
 
 use super::json::{self, Style};
 use bytes::Bytes;
@@ -17,24 +17,24 @@ use tribune_types::Result;
 
 /// Content type of JSON.
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// Content type of error texts.
+/// Content type of error messages.
 pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
-/// Content type of raw values and short texts.
+/// Content type of raw values and short strings.
 pub const PLAIN: HeaderValue = HeaderValue::from_static("text/plain");
 /// Content type of web pages.
 pub const HTML: HeaderValue = HeaderValue::from_static("text/html; charset=utf-8");
 
-/// Bodies from this size on are worth compressing.
+/// Minimum body size in bytes that is worth compressing.
 pub const GZIP_FROM: usize = 1400;
 
-/// A stream of pieces of a body.
+/// A stream of body chunks.
 pub type Pieces = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
-/// A body.
+/// A response body.
 pub enum Payload {
-    /// All of it.
+    /// A complete body.
     Whole(Bytes),
-    /// Piece by piece, flushed as they come.
+    /// A streamed body. Each chunk is flushed as it arrives.
     Stream(Pieces),
 }
 
@@ -64,20 +64,20 @@ impl Body for Payload {
     }
 }
 
-/// An answer without the headers that every endpoint has.
+/// A handler's response, without the headers common to all endpoints.
 pub struct Answer {
-    /// Status.
+    /// The status code.
     pub status: StatusCode,
-    /// Content type; none for answers that have no body.
+    /// The content type, or `None` if there is no body.
     pub content_type: Option<HeaderValue>,
     /// The body.
     pub payload: Payload,
-    /// The body is compressed.
+    /// Whether the body is already compressed.
     pub gzipped: bool,
 }
 
 impl Answer {
-    /// 200 without a result; the router adds the content type that such answers have.
+    /// Returns 200 with an empty body and the JSON content type.
     pub fn done() -> Answer {
         Answer {
             status: StatusCode::OK,
@@ -87,31 +87,31 @@ impl Answer {
         }
     }
 
-    /// A status without a body.
+    /// Returns a response with no body or content type.
     pub fn empty(status: StatusCode) -> Answer {
         Answer { status, content_type: None, payload: Payload::Whole(Bytes::new()), gzipped: false }
     }
 
-    /// Encoded JSON.
+    /// Returns 200 with an already encoded JSON body.
     pub fn encoded(body: Bytes) -> Answer {
         Answer { status: StatusCode::OK, content_type: Some(JSON), payload: Payload::Whole(body), gzipped: false }
     }
 
-    /// A value as JSON.
+    /// Returns 200 with `value` encoded as JSON.
     ///
     /// # Errors
-    /// As [`json::to_bytes`].
+    /// Returns the same errors as [`json::to_bytes`].
     pub fn json<T: Serialize + ?Sized>(value: &T, style: Style) -> Result<Answer> {
         json::to_bytes(value, style).map(Answer::encoded)
     }
 
-    /// A text.
+    /// Returns a plain-text response.
     pub fn text(status: StatusCode, text: impl Into<String>) -> Answer {
         let payload = Payload::Whole(Bytes::from(text.into()));
         Answer { status, content_type: Some(TEXT), payload, gzipped: false }
     }
 
-    /// Pieces that are sent as they come.
+    /// Returns 200 with a streamed body.
     pub fn stream(content_type: HeaderValue, pieces: Pieces) -> Answer {
         Answer {
             status: StatusCode::OK,
@@ -121,7 +121,7 @@ impl Answer {
         }
     }
 
-    /// The same answer with another status.
+    /// Replaces the status code.
     pub fn with_status(mut self, status: StatusCode) -> Answer {
         self.status = status;
         self
@@ -131,16 +131,16 @@ impl Answer {
 /// Compresses a whole body.
 pub fn gzip(body: &[u8]) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 4), Compression::fast());
-    encoder.write_all(body).expect("a Vec takes all bytes");
-    Bytes::from(encoder.finish().expect("a Vec takes all bytes"))
+    encoder.write_all(body).expect("writing to a Vec cannot fail");
+    Bytes::from(encoder.finish().expect("writing to a Vec cannot fail"))
 }
 
-/// True for bytes that [`gzip`] made; JSON never begins like this.
+/// Returns whether a body starts with the gzip magic bytes, which JSON never does.
 pub fn is_gzip(body: &[u8]) -> bool {
     body.starts_with(&[0x1f, 0x8b])
 }
 
-/// Compresses a stream; every piece can be read as soon as it arrives.
+/// Compresses a stream, flushing after each chunk so that it can be decoded immediately.
 pub fn gzip_stream(pieces: Pieces) -> Pieces {
     use futures::StreamExt;
     let encoder = GzEncoder::new(Vec::new(), Compression::fast());
@@ -148,11 +148,11 @@ pub fn gzip_stream(pieces: Pieces) -> Pieces {
         let mut encoder = encoder?;
         match pieces.next().await {
             Some(piece) => {
-                encoder.write_all(&piece).and_then(|()| encoder.flush()).expect("a Vec takes all bytes");
+                encoder.write_all(&piece).and_then(|()| encoder.flush()).expect("writing to a Vec cannot fail");
                 let data = Bytes::from(std::mem::take(encoder.get_mut()));
                 Some((data, (pieces, Some(encoder))))
             }
-            None => Some((Bytes::from(encoder.finish().expect("a Vec takes all bytes")), (pieces, None))),
+            None => Some((Bytes::from(encoder.finish().expect("writing to a Vec cannot fail")), (pieces, None))),
         }
     }))
 }

@@ -1,6 +1,6 @@
-//! The way of a request from its connection to an endpoint, and of its answer back (`spec/http-api.md` 1.1 to 1.5).
+//! The middleware stack between a connection and its endpoints (`spec/http-api.md` 1.1 to 1.5).
 //!
-//! A layer sees the requests that those above it let through, and the answers of those below it.
+//! Layers are listed outermost first: requests pass down the list and responses back up.
 
 use super::clients::Origin;
 use super::connection_times::Requests;
@@ -13,7 +13,7 @@ use hyper::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use std::sync::Arc;
 use tower::{ServiceBuilder, service_fn};
 
-/// The API as the requests of one connection see it.
+/// Builds the service for one connection.
 pub fn of_connection(
     router: Router,
     origin: &Arc<Origin>,
@@ -30,7 +30,7 @@ pub fn of_connection(
         .service(router)
 }
 
-/// The table of endpoints, each behind the layers that they share.
+/// Builds the router, with the shared middleware around each endpoint.
 pub fn router(settings: &Settings, kept: &Arc<Repeats>) -> Router {
     let welcome = settings.response_headers.get(ACCESS_CONTROL_ALLOW_ORIGIN);
     let endpoint = |route| {

@@ -1,4 +1,5 @@
-//! Requests in the audit log (`docs/audit.md`): what changes something from its beginning on, what was denied at its end.
+//! Audit logging of HTTP requests (`docs/audit.md`). Writes are logged from their start, and denied
+//! requests when they complete.
 
 use super::answer::{Payload, TEXT};
 use super::call::{Call, without_secrets};
@@ -14,7 +15,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use tribune_telemetry::audit::{self, Auditor, EventType, Trail};
 
-/// Writes down what was asked and how it ended, while there is an audit log.
+/// Middleware that records requests and their outcomes if audit logging is enabled.
 pub fn written(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     tower::service_fn(move |request: Request| match audit::current() {
         None => Either::Left(inner.call(request)),
@@ -46,7 +47,7 @@ async fn follow(
     Ok(answer)
 }
 
-/// The text of an answer that refuses something; empty for all others.
+/// Returns the message of an error response, or an empty string for other responses.
 fn refusal(answer: &Response) -> String {
     let refused = answer.status().is_client_error() || answer.status().is_server_error();
     match answer.body() {
@@ -57,7 +58,7 @@ fn refusal(answer: &Response) -> String {
     }
 }
 
-/// None when the parameters cannot be read.
+/// Starts an audit trail for a request, or returns `None` if its parameters are malformed.
 async fn trail(route: &'static Route, parts: &Parts, auditor: Arc<Auditor>) -> Option<Trail> {
     let argument = route.argument(parts.uri.path());
     let call = Call::new(Origin::of(&parts.extensions), route, parts, &argument)?;

@@ -1,4 +1,5 @@
-//! One request on its way through a handler: parameters, argument, token, body, and the headers of the answer.
+//! The per-request context of a handler: parameters, path argument, token, body and response
+//! headers.
 
 use super::Settings;
 use super::answer::Answer;
@@ -29,21 +30,21 @@ use tribune_config::RuntimeConfig;
 use tribune_filter::{Filter, Filterable};
 use tribune_rpc::{Method, Share};
 use tribune_server::{
-    Answer as Answered, AnyRead, Body, Encoded, Encoding, ReadEndpoint, Shared, any_read, with_filter,
+    Answer as ServerResponse, AnyRead, Body, Encoded, Encoding, ReadEndpoint, Shared, any_read, with_filter,
 };
 use tribune_telemetry::limits;
 use tribune_types::requests::{ReadRequest, Request, shown_index};
 use tribune_types::{Error, QueryMeta, QueryOptions, QuerySource, Result};
 
-/// Header of the token.
+/// The ACL token header.
 pub static TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
-/// Index of an answer.
+/// The blocking query index of a response.
 pub static INDEX: HeaderName = HeaderName::from_static("x-consul-index");
-/// Reason of a status.
+/// Explains a status code.
 pub static REASON: HeaderName = HeaderName::from_static("x-consul-reason");
-/// The answering server knows a leader.
+/// Whether the responding server knows a leader.
 static KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
-/// Age of the answer, milliseconds.
+/// Milliseconds since the responding server last heard from the leader.
 static LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 static EFFECTIVE_CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 static QUERY_BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");
@@ -51,18 +52,18 @@ static FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered
 static CACHE: HeaderName = HeaderName::from_static("x-cache");
 static AGE: HeaderName = HeaderName::from_static("age");
 
-/// Headers that the answer to a read usually has.
+/// Typical number of headers in the response to a read.
 const ANSWER_HEADERS: usize = 12;
 
 /// Maximum length of the path and query of a `?cached` request, in bytes. The cache holds on to the arguments of each entry.
 const MAX_CACHED_TARGET_BYTES: usize = 4 << 10;
 
-const TOO_MANY_BODIES: &str = "Too many request bodies under way, please try again later";
+const TOO_MANY_BODIES: &str = "Too many request bodies in flight, please try again later";
 
-/// A read that becomes an answer.
+/// A pending read that resolves to a response.
 pub type Reading<'c> = MapOk<BoxFuture<'c, Result<Encoded>>, fn(Encoded) -> Answer>;
 
-/// The consistency mode that a read asks for, as answers name it.
+/// Returns the name of a read's consistency mode, as response headers report it.
 pub fn consistency(options: &QueryOptions) -> &'static str {
     match (options.allow_stale, options.require_consistent) {
         (true, _) => "stale",
@@ -73,38 +74,38 @@ pub fn consistency(options: &QueryOptions) -> &'static str {
 
 /// A request with its context.
 pub struct Call<'a> {
-    /// Where it comes from.
+    /// The connection that the request arrived on.
     pub origin: &'a Origin,
     /// The agent.
     pub agent: &'a Agent,
     /// Settings of the API.
     pub settings: &'a Settings,
-    /// Its row in the table.
+    /// The matched route.
     pub route: &'static Route,
     /// Method, URI and headers.
     pub parts: &'a Parts,
     /// Query parameters.
     pub params: Params<'a>,
-    /// The decoded path after the row's prefix.
+    /// The decoded path after the route's prefix.
     pub rest: &'a str,
     /// The body, until it is read.
     pub body: Option<Upload>,
-    /// What the body takes of the memory for all bodies, until the request is answered.
+    /// The body's share of the request body memory budget, held until the response is ready.
     share: Option<Share>,
-    /// Headers of the answer, kept when the handler fails.
+    /// Response headers. They are sent even if the handler fails.
     pub headers: HeaderMap,
-    /// Read options, parsed when the row says [`routes::READ`].
+    /// Query options, parsed if the route has [`routes::READ`].
     pub options: QueryOptions,
     /// JSON layout.
     pub style: Style,
-    /// The client reads gzip.
+    /// Whether the client accepts gzip.
     pub gzip: bool,
-    /// Set when the answer may be given again.
+    /// Set if the response may be cached.
     pub(crate) grounds: Option<Arc<Grounds>>,
 }
 
 impl<'a> Call<'a> {
-    /// A request without its body; none when its parameters are malformed.
+    /// Creates the context without the body. Returns `None` if the query string is malformed.
     pub fn new(origin: &'a Origin, route: &'static Route, parts: &'a Parts, rest: &'a str) -> Option<Call<'a>> {
         let params = Params::parse(parts.uri.query())?;
         let style = match (params.has("pretty"), origin.settings.dev) {
@@ -130,18 +131,19 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// The agent's configuration in force.
+    /// Returns the agent's current configuration.
     pub fn config(&self) -> Arc<RuntimeConfig> {
         self.agent.config()
     }
 
-    /// The method's name.
+    /// Returns the HTTP method.
     pub fn method(&self) -> &str {
         self.parts.method.as_str()
     }
 
-    /// The caller's secret: parameter, header, bearer, then the agent's default. With ACLs off every token is the same
-    /// as none, so that equal reads can share their answer.
+    /// Returns the caller's token from the query parameter, the token header, the bearer header or
+    /// the agent's default, in that order. Empty if ACLs are disabled, so that identical reads can
+    /// share a response.
     pub fn token(&self) -> String {
         if !self.settings.acl_enabled {
             return String::new();
@@ -149,7 +151,7 @@ impl<'a> Call<'a> {
         self.own_token().map_or_else(|| self.agent.tokens().default(), str::to_owned)
     }
 
-    /// The secret that the request brings.
+    /// Returns the token that the request itself carries.
     pub(crate) fn own_token(&self) -> Option<&str> {
         let header = |name: &HeaderName| self.parts.headers.get(name).and_then(|value| value.to_str().ok());
         let bearer = || {
@@ -161,41 +163,41 @@ impl<'a> Call<'a> {
         given.or_else(|| header(&TOKEN).filter(|token| !token.is_empty())).or_else(bearer)
     }
 
-    /// The caller's permissions on this agent.
+    /// Resolves the caller's token.
     ///
     /// # Errors
-    /// `ACL not found` and the like.
+    /// Returns `ACL not found` or another resolution error.
     pub async fn authorizer(&self) -> Result<Authorizer> {
         self.agent.resolve(&self.token()).await
     }
 
-    /// Refuses callers who lack a permission on this agent.
+    /// Requires the caller to have a permission.
     ///
     /// # Errors
-    /// `Permission denied...`, and those of [`Call::authorizer`].
+    /// Returns `Permission denied...` or an error of [`Call::authorizer`].
     pub async fn require(&self, resource: Resource, access: Access, name: &str) -> Result<()> {
         self.authorizer().await?.check(resource, access, name)
     }
 
-    /// Tells that rows are missing in an answer for lack of permission; the anonymous are not told.
+    /// Sets the header that reports results filtered by ACLs, except for anonymous callers.
     pub fn set_filtered(&mut self, filtered: bool) {
         if filtered && !self.token().is_empty() {
             self.headers.insert(FILTERED.clone(), HeaderValue::from_static("true"));
         }
     }
 
-    /// Target datacenter of a call; empty for the agent's own.
+    /// Returns the target datacenter, or an empty string for the local one.
     pub fn datacenter(&self) -> String {
         let datacenter = self.params.datacenter();
         if datacenter == self.settings.datacenter { String::new() } else { datacenter.to_owned() }
     }
 
-    /// The read options with the caller's token.
+    /// Returns the query options with the caller's token.
     pub fn read_options(&self) -> QueryOptions {
         QueryOptions { token: self.token(), ..self.options.clone() }
     }
 
-    /// `?near=`.
+    /// Returns the query source from `?near=`.
     pub fn source(&self) -> QuerySource {
         match self.params.text("near") {
             "" => QuerySource::default(),
@@ -207,24 +209,24 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The path argument, which must not be empty.
+    /// Returns the path argument.
     ///
     /// # Errors
-    /// 400 with `missing`.
+    /// Returns 400 with the message `missing` if it is empty.
     pub fn argument(&self, missing: &str) -> Result<&'a str> {
         if self.rest.is_empty() { Err(Error::bad_request(missing)) } else { Ok(self.rest) }
     }
 
-    /// Sets a header of the answer; values that are no header text are left out.
+    /// Sets a response header. An invalid header value is dropped.
     pub fn set_header(&mut self, name: &HeaderName, value: &str) {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.insert(name.clone(), value);
         }
     }
 
-    /// Sets the headers of a read's metadata.
+    /// Sets the query metadata headers.
     pub fn set_meta(&mut self, meta: &QueryMeta) {
-        // once, and not before: a request that waits has no use for the room
+        // Allocate only now, so that a blocked query does not hold the memory.
         self.headers.reserve(ANSWER_HEADERS);
         self.headers.insert(INDEX.clone(), HeaderValue::from(shown_index(meta.index)));
         self.set_contact(meta);
@@ -234,12 +236,12 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Sets the headers that say how much the answering server knows.
+    /// Sets the known-leader and last-contact headers.
     pub fn set_contact(&mut self, meta: &QueryMeta) {
         contact_headers(&mut self.headers, meta);
     }
 
-    /// Says whether the answer was in the agent's cache, and for how long.
+    /// Sets the `X-Cache` and `Age` headers.
     pub fn set_cache(&mut self, hit: Hit) {
         self.headers.insert(CACHE.clone(), HeaderValue::from_static(if hit.age.is_some() { "HIT" } else { "MISS" }));
         if let Some(age) = hit.age {
@@ -247,15 +249,15 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Says that a view kept by events answered.
+    /// Reports that the streaming backend served the read.
     pub fn set_streaming(&mut self) {
         self.headers.insert(QUERY_BACKEND.clone(), HeaderValue::from_static("streaming"));
     }
 
-    /// Takes over what the request says about the agent's cache (`spec/http-api.md` 1.11).
+    /// Applies `?cached` and `Cache-Control` to `options` (`spec/http-api.md` 1.11).
     ///
     /// # Errors
-    /// 400 `Invalid Cache-Control header.`
+    /// Returns 400 `Invalid Cache-Control header.` if the header is malformed.
     pub fn cache_options(&self, options: &mut QueryOptions) -> Result<()> {
         let control = self.parts.headers.get(hyper::header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let wanted = params::cache_control(control.unwrap_or_default())?;
@@ -267,23 +269,23 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Takes the headers of a read's metadata back: some answers without a result go out before they are known.
+    /// Removes the query metadata headers, which some not-found responses omit.
     pub fn clear_meta(&mut self) {
         for name in [&INDEX, &KNOWN_LEADER, &LAST_CONTACT, &QUERY_BACKEND, &FILTERED] {
             self.headers.remove(name);
         }
     }
 
-    /// Says which consistency mode the read got, see [`consistency`].
+    /// Sets the effective consistency header. See [`consistency`].
     pub fn set_effective_consistency(&mut self, mode: &'static str) {
         self.headers.insert(EFFECTIVE_CONSISTENCY.clone(), HeaderValue::from_static(mode));
     }
 
-    /// Reads and encodes, and sets the headers of the metadata. What waits for the answer is as small as it can be: there may be very
-    /// many of them.
+    /// Executes and encodes a read, and sets the query metadata headers. The future is as small as
+    /// possible because very many blocking queries may be pending.
     ///
     /// # Errors
-    /// The endpoint's refusal; rows with [`routes::META`] carry zero metadata then.
+    /// Returns the endpoint's error. Routes with [`routes::META`] then send zeroed metadata.
     pub fn fetch<'c, M>(
         &'c mut self,
         args: M::Args,
@@ -323,7 +325,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Sets the headers that belong to the result of a read.
+    /// Sets the response headers for the result of a read.
     fn describe(&mut self, result: Result<Encoded>, mode: Option<&'static str>) -> Result<Encoded> {
         match &result {
             Ok(encoded) => {
@@ -338,8 +340,8 @@ impl<'a> Call<'a> {
         result
     }
 
-    /// Asks again without `stale` when the answer is older than allowed.
-    async fn ask(&self, read: Box<dyn AnyRead>) -> Result<Answered<Body>> {
+    /// Executes a read, and repeats it without `stale` if the result exceeds the maximum staleness.
+    async fn ask(&self, read: Box<dyn AnyRead>) -> Result<ServerResponse<Body>> {
         let options = read.options();
         let bound = if options.allow_stale { options.max_stale_duration.0 } else { 0 };
         let again = (bound > 0).then(|| read.clone());
@@ -353,7 +355,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Answers of other datacenters show the addresses at which they are reached from here.
+    /// Returns whether to translate addresses to their WAN form, which applies only to other
+    /// datacenters.
     fn translates(&self, datacenter: &str) -> bool {
         self.settings.translate_wan_addrs && !datacenter.is_empty()
     }
@@ -369,10 +372,10 @@ impl<'a> Call<'a> {
         if translates { translated(value.shared(), form) } else { value.encoded(form) }
     }
 
-    /// Reads, and answers with the encoded result, or 404 when there is nothing to show.
+    /// Executes a read and responds with the encoded result, or 404 if nothing was found.
     ///
     /// # Errors
-    /// As [`Call::fetch`].
+    /// Returns the same errors as [`Call::fetch`].
     pub fn read<'c, M>(&'c mut self, args: M::Args, encodings: &'c Encodings<M::Reply>) -> Reading<'c>
     where
         M: ReadEndpoint,
@@ -384,49 +387,49 @@ impl<'a> Call<'a> {
         self.fetch::<M>(args, encodings).map_ok(shown)
     }
 
-    /// Keeps the rows that match `?filter=`.
+    /// Retains the rows that match `?filter=`.
     ///
     /// # Errors
-    /// What is wrong with the expression.
+    /// Returns an error if the expression is invalid.
     pub async fn filter<T: Filterable, R: Borrow<T> + Send>(&self, rows: &mut Vec<R>) -> Result<()> {
         let expression = &self.options.filter;
         with_filter(expression, || Filter::<T>::parse(expression)?.keep(rows)).await
     }
 
-    /// A value as JSON in the layout of this request.
+    /// Responds with `value` as JSON in the requested layout.
     ///
     /// # Errors
-    /// As [`super::json::to_bytes`].
+    /// Returns the same errors as [`super::json::to_bytes`].
     pub fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Answer> {
         Answer::json(value, self.style)
     }
 
-    /// The length that the request announces.
+    /// Returns the request's `Content-Length`.
     pub fn content_length(&self) -> Option<u64> {
         self.parts.headers.get(hyper::header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
     }
 
-    /// The request announces more than a small body, or does not say how much will come.
+    /// Returns whether the request has a body that is large or of unknown length.
     pub fn is_large(&self) -> bool {
         self.body.is_some() && self.content_length().is_none_or(|length| length > SMALL as u64)
     }
 
-    /// The whole body. Those whom nobody knows may send small ones alone.
+    /// Reads the whole body. Callers with an unknown token may send only small bodies.
     ///
     /// # Errors
-    /// 413 beyond `limit` bytes; 403 when the caller's token is none; 400 when the client goes away, 408 when it stalls; 503
-    /// when all bodies together are too large.
+    /// Returns 413 above `limit` bytes, 403 for an unknown token, 400 if the client disconnects,
+    /// 408 if it stalls, or 503 if the memory budget for all bodies is exhausted.
     pub async fn bytes(&mut self, limit: usize) -> Result<Bytes> {
         let Some(mut body) = self.body.take() else { return Ok(Bytes::new()) };
         let read = self.collect(&mut body, limit).await;
         if read.is_err() {
-            // what is left of it is dealt with when the request has been answered
+            // The rest of the body is drained after the response.
             self.body = Some(body);
         }
         read
     }
 
-    /// Refuses tokens that nobody has, as far as that can be told here.
+    /// Rejects unknown tokens, unless the request may target another datacenter.
     async fn refuse_strangers(&self) -> Result<()> {
         if self.datacenter().is_empty() && !self.route.has(routes::ELSEWHERE) {
             self.authorizer().await?;
@@ -474,20 +477,21 @@ impl<'a> Call<'a> {
         Ok(if rest.is_empty() { first } else { rest.freeze() })
     }
 
-    /// The body as a value of the given type.
+    /// Reads and decodes the JSON body.
     ///
     /// # Errors
-    /// 400 `Request decode failed: <reason>`, and those of [`Call::bytes`].
+    /// Returns 400 `Request decode failed: <reason>` or an error of [`Call::bytes`].
     pub async fn decode<T: DeserializeOwned + Default>(&mut self, kind: &FieldType) -> Result<T> {
         let body = self.bytes(BODY_LIMIT).await?;
         let decoded = decode::decode(&body, kind);
         decoded.map_err(|reason| Error::bad_request(format!("Request decode failed: {}", noted(reason))))
     }
 
-    /// Refuses Enterprise parameters and headers, as the row says (`spec/http-api.md` 1.14).
+    /// Rejects Enterprise-only parameters and headers according to the route's flags
+    /// (`spec/http-api.md` 1.14).
     ///
     /// # Errors
-    /// 400.
+    /// Returns 400 if one is present.
     pub fn refuse_enterprise(&self) -> Result<()> {
         static CASES: [(u16, &str, HeaderName, &str, &str); 2] = [
             (routes::NS, "ns", HeaderName::from_static("x-consul-namespace"), "X-Consul-Namespace", "Namespaces"),
@@ -527,7 +531,7 @@ pub(crate) fn contact_headers(headers: &mut HeaderMap, meta: &QueryMeta) {
     headers.insert(LAST_CONTACT.clone(), millis);
 }
 
-/// An encoded answer with translated addresses.
+/// Translates the addresses in a reply and encodes it.
 fn translated<R: Clone + 'static>(answer: Shared<R>, form: &Encoding<R>) -> Result<Encoded> {
     let mut reply = R::clone(&answer.body);
     translate(&mut reply);
@@ -535,7 +539,8 @@ fn translated<R: Clone + 'static>(answer: Shared<R>, form: &Encoding<R>) -> Resu
     Ok(answer.map(|_| body))
 }
 
-/// Counts bodies that are nested too deep or hold too many values.
+/// Records a limit metric if the decode error is excessive depth or too many values. Returns
+/// `reason` unchanged.
 pub fn noted(reason: String) -> String {
     match reason.as_str() {
         decode::TOO_DEEP => limits::HTTP_JSON_DEPTH.exceeded(),
@@ -545,7 +550,7 @@ pub fn noted(reason: String) -> String {
     reason
 }
 
-/// A text for a log, without the tokens that the request gives: some refusals repeat its parameters.
+/// Redacts the request's tokens from a log message, since some errors echo request parameters.
 pub fn without_secrets<'t>(parts: &Parts, text: &'t str) -> Cow<'t, str> {
     let query = parts.uri.query().unwrap_or("").split('&').filter_map(|pair| pair.split_once('='));
     let params = query.filter(|(name, _)| unescape(name) == "token").flat_map(|(_, value)| {
@@ -561,7 +566,7 @@ pub fn without_secrets<'t>(parts: &Parts, text: &'t str) -> Cow<'t, str> {
     shown
 }
 
-/// The URI for the log, without the token.
+/// Returns the URI with the token redacted, for logging.
 pub fn redact(uri: &hyper::Uri) -> String {
     let suspect = |query: &&str| query.contains("token") || query.contains('%');
     let Some(query) = uri.query().filter(suspect) else { return uri.to_string() };

@@ -20,7 +20,7 @@ use tribune_types::requests::{
 };
 use tribune_types::{DeregisterRequest, Error, Node, QueryOptions, RegisterRequest, Result};
 
-/// What all reads of this group have.
+/// Route flags shared by the catalog reads.
 const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | REPEATS;
 
 routes! {
@@ -70,7 +70,7 @@ fn list_view(found: &NodeServiceList) -> impl Serialize {
     }
 }
 
-/// `Request decode failed`, with a hint when the unknown field is the Enterprise one.
+/// Adds a hint to a decode error if the unknown field is the Enterprise-only `Namespace`.
 fn reword(error: Error) -> Error {
     let hint =
         error.text.ends_with("unknown field \"Namespace\"") || error.text.ends_with("unknown field \"namespace\"");
@@ -98,8 +98,8 @@ async fn deregister(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&true)
 }
 
-/// Datacenters have no blocking and no metadata; read flags that contradict each other are complained about in front of
-/// the list (`spec/http-api.md` 4).
+/// Lists datacenters, without blocking or query metadata. If the query options are invalid, the
+/// error message precedes the list (`spec/http-api.md` 4).
 async fn datacenters(call: &mut Call<'_>) -> Result<Answer> {
     let options = call.params.options(call.settings.discovery_max_stale).and_then(|mut options| {
         call.cache_options(&mut options)?;
@@ -147,10 +147,10 @@ async fn services(call: &mut Call<'_>) -> Result<Answer> {
     call.read::<CatalogListServices>(request, &SERVICES).await
 }
 
-/// The request of everything that is about the instances of one service.
+/// Builds the request for any query about the instances of one service.
 ///
 /// # Errors
-/// 400 without a name.
+/// Returns 400 if the service name is missing.
 pub fn service_request(call: &Call<'_>, connect: bool) -> Result<ServiceRequest> {
     let service_tags: Vec<String> = call.params.all("tag").map(str::to_owned).collect();
     Ok(ServiceRequest {

@@ -1,4 +1,4 @@
-//! Who asks: the clients of the API with their connections, their requests under way, and the memory that these may take
+//! Per-client-IP accounting of connections, in-flight requests and memory budgets
 //! (`docs/limits.md`).
 
 use super::repeats::Repeats;
@@ -14,16 +14,17 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tribune_agent::Agent;
 use tribune_rpc::Budget;
 
-/// Requests under way of one client address, for each connection that it may have. Over HTTP/2 a client could have more.
+/// In-flight requests allowed per client IP for each connection it may have. Without this, HTTP/2
+/// multiplexing would bypass the connection limit.
 const REQUESTS_PER_CONNECTION: usize = 16;
 
-/// What a client address has.
+/// The resource usage of one client IP.
 pub struct Client {
     connections: AtomicUsize,
     requests: AtomicUsize,
-    /// The memory for the bodies of its requests.
+    /// The memory budget for its request bodies.
     pub bodies: Arc<Budget>,
-    /// The answers that it has yet to read.
+    /// The memory budget for responses that it has not read yet.
     pub unread: Arc<Unread>,
 }
 
@@ -33,30 +34,31 @@ impl Client {
     }
 }
 
-/// All clients with a connection.
+/// All clients that have an open connection.
 pub struct Clients {
     by_address: Mutex<HashMap<IpAddr, Arc<Client>>>,
-    /// Those of unix sockets, who have no bounds but those of all together.
+    /// Shared by Unix socket clients, which are subject only to the global budgets.
     pub local: Arc<Client>,
 }
 
 impl Clients {
-    /// Nobody yet.
+    /// Creates an empty registry.
     pub fn new() -> Clients {
         Clients { by_address: Mutex::default(), local: Client::new(upload::budget(), Unread::of_all()) }
     }
 }
 
-/// One of the connections that a client address may have.
+/// A permit for one connection of a client IP.
 pub struct ConnectionSlot<'a> {
     clients: &'a Clients,
     address: IpAddr,
-    /// Whose it is.
+    /// The client that holds the permit.
     pub client: Arc<Client>,
 }
 
 impl<'a> ConnectionSlot<'a> {
-    /// None when there are `limit` already; 0 is no limit.
+    /// Acquires a permit, or returns `None` if the client already has `limit` connections. 0 means
+    /// no limit.
     pub fn take(clients: &'a Clients, address: IpAddr, limit: usize) -> Option<ConnectionSlot<'a>> {
         let mut by_address = clients.by_address.lock();
         let new = || {
@@ -81,28 +83,28 @@ impl Drop for ConnectionSlot<'_> {
     }
 }
 
-/// Where the requests of a connection come from, and the agent that they ask.
+/// The per-connection context: the client and the agent that serves it.
 pub struct Origin {
     /// The agent.
     pub agent: Agent,
-    /// Settings of its API.
+    /// The API's settings.
     pub settings: Arc<Settings>,
-    /// The answers that it may give again.
+    /// The response cache.
     pub repeats: Arc<Repeats>,
-    /// Address of the client; none on unix sockets.
+    /// The client's address, or `None` on a Unix socket.
     pub address: Option<SocketAddr>,
-    /// What the client has.
+    /// The client's resource usage.
     pub client: Arc<Client>,
 }
 
 impl Origin {
-    /// That of a request, by its extensions.
+    /// Returns the origin stored in a request's extensions.
     pub fn of(extensions: &Extensions) -> &Arc<Origin> {
-        extensions.get().expect("a layer tells every request where it comes from")
+        extensions.get().expect("middleware adds the origin to every request")
     }
 }
 
-/// As logs show it.
+/// Formats the client address for logs.
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.address {
@@ -112,11 +114,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One of the requests that a client address may have under way.
+/// A permit for one in-flight request of a client IP.
 pub struct Turn(Arc<Origin>);
 
 impl Turn {
-    /// None when there are as many as the client's connections may have; unix sockets know no limit.
+    /// Acquires a permit, or returns `None` if the client is at its limit. Unix sockets have no
+    /// limit.
     pub fn take(origin: &Arc<Origin>) -> Option<Turn> {
         let turn = Turn(origin.clone());
         let before = origin.client.requests.fetch_add(1, Relaxed);
@@ -124,7 +127,7 @@ impl Turn {
             let most = origin.agent.config().limits.http_max_conns_per_client * REQUESTS_PER_CONNECTION;
             before < most || most == 0
         };
-        // a client may always have as many as one connection, without a look at the configuration
+        // Fast path: one connection's worth is always allowed, without loading the configuration.
         (origin.address.is_none() || before < REQUESTS_PER_CONNECTION || fits()).then_some(turn)
     }
 }

@@ -31,7 +31,7 @@ encodings! {
     EXPORTS: ResolvedExports, reply => &reply.services;
 }
 
-/// The request, and whether it holds for one state of the entry alone.
+/// Builds the write request, and returns whether it is a check-and-set.
 fn request(call: &Call<'_>, mut entry: ConfigEntry, ops: [ConfigEntryOp; 2]) -> Result<(ConfigEntryRequest, bool)> {
     let index = call.params.get("cas").filter(|index| !index.is_empty()).map(parse_uint).transpose()?;
     if let Some(index) = index {
@@ -112,11 +112,11 @@ async fn delete(call: &Call<'_>, kind: &str, name: &str) -> Result<Answer> {
     entry.set_name(name);
     let (request, is_cas) = request(call, entry, [ConfigEntryOp::Delete, ConfigEntryOp::DeleteCas])?;
     let reply = call.agent.call::<ConfigEntryDelete>(request).await?;
-    // only who asked for a comparison is told how it went
+    // Only check-and-set deletes report their outcome.
     if is_cas { call.json(&reply.deleted) } else { call.json(&json!({})) }
 }
 
-/// The services that other clusters may use.
+/// Lists the services exported to other clusters.
 async fn exports(call: &mut Call<'_>) -> Result<Answer> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     let found = call.fetch::<ConfigEntryResolvedExports>(request, &EXPORTS).await?;

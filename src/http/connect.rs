@@ -28,7 +28,7 @@ encodings! {
     ROOTS: IndexedCaRoots, reply => RootsView::of(reply);
 }
 
-/// A root without what only servers know.
+/// The public fields of a CA root.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct RootView<'a> {
@@ -90,7 +90,7 @@ impl<'a> RootsView<'a> {
     }
 }
 
-/// The configuration; the cluster id is not shown.
+/// The CA configuration without the cluster ID.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct ConfigurationView<'a> {
@@ -106,7 +106,7 @@ fn request(call: &Call<'_>) -> DcRequest {
     DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() }
 }
 
-/// All certificates of the roots, one behind the other.
+/// Concatenates the PEM certificates of all roots and their intermediates.
 fn chain(reply: &IndexedCaRoots) -> String {
     let below = |root: &CaRoot| root.intermediate_certs.iter().flatten().cloned().collect::<String>();
     reply.roots.iter().map(|root| root.root_cert.clone() + &below(root)).collect()
@@ -127,7 +127,7 @@ async fn roots(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// The roots as the agent knows them: always from its cache.
+/// Returns the CA roots, always from the agent cache.
 async fn agent_roots(call: &mut Call<'_>) -> Result<Answer> {
     let (value, hit) = call.agent.cached::<ConnectCaRoots>(request(call)).await?;
     call.set_cache(hit);

@@ -1,9 +1,13 @@
-//! One connection: which HTTP is spoken on it, and what is kept of it while its client waits for a change.
+//! Serves one connection: detects the HTTP version, and parks the connection during blocking
+//! queries.
 //!
-//! hyper holds 16 KiB of buffers for a connection, whatever happens on it. Who follows a service asks once and then waits for minutes, and
-//! there may be a hundred thousand of them. So as soon as a blocking query waits, hyper's side of an HTTP/1.1 connection is taken down, and only the
-//! socket and the query stay. The answer goes out through a new one, which reads a short request of our own first, and is taken down
-//! again when the answer is out: a hundred thousand answers then go through the same few buffers.
+//! hyper holds 16 KiB of buffers per connection, even while it is idle. A service watcher sends one
+//! request and then waits for minutes, and there may be a hundred thousand of them. So once a
+//! blocking query waits, the hyper side of an HTTP/1.1 connection is torn down, leaving only the
+//! socket and the query's future.
+//!
+//! To send the response, a new hyper connection is created and fed a short synthetic request. It is
+//! torn down again once the response is written, so all responses reuse the same few buffers.
 
 use super::connection_times::{Requests, Watched};
 use super::layers::Answers;
@@ -26,18 +30,18 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::watch;
 
-/// Life of the listeners, announced to every connection.
+/// The shutdown phase of the listeners, broadcast to every connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Requests are answered.
+    /// Requests are served.
     Open,
-    /// What is under way is finished.
+    /// In-flight requests are draining.
     Closing,
-    /// It is not.
+    /// Remaining requests are aborted.
     Closed,
 }
 
-/// How connections are served.
+/// hyper's connection settings for each protocol.
 pub struct Protocols {
     /// HTTP/1.1 and 1.0.
     pub http1: http1::Builder,
@@ -45,24 +49,25 @@ pub struct Protocols {
     pub http2: http2::Builder<TokioExecutor>,
 }
 
-/// With these bytes a client begins HTTP/2 without having asked for it (RFC 9113 3.4).
+/// The connection preface of HTTP/2 with prior knowledge (RFC 9113 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// What is read before an answer that has been waited for, and the same for a connection that ends with it.
+/// Synthetic requests that make hyper send a parked response, with and without keep-alive.
 const AGAIN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 const AGAIN_AND_CLOSE: &[u8] = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
 
-/// Bytes that most requests stay below.
+/// Size of the stack buffer for the first read. Most requests fit.
 const USUAL_REQUEST: usize = 512;
 
-/// Bytes up to which head and body are copied together: `writev` takes the long way through the kernel, that of files.
+/// Writes up to this size are copied into one buffer, because `writev` takes the kernel's slower
+/// file path.
 const SHORT_ANSWER: usize = 4096;
 
-/// Serves the requests of a connection until it ends or the listeners are closed. Not an asynchronous function, which would keep room
-/// for its arguments twice.
+/// Serves a connection until it ends or the listeners close. This is not an `async fn`, whose
+/// future would store the arguments twice.
 ///
 /// # Errors
-/// The client broke the protocol, or went away.
+/// Returns an error if the client violates the protocol or disconnects.
 pub fn serve<'a, S, B>(
     protocols: &'a Protocols,
     stream: Watched<S>,
@@ -75,7 +80,7 @@ where
 {
     let requests = stream.requests().clone();
     let mut stream = Rewound { before: Bytes::new(), stream };
-    // its lock is always free: a connection hands over one request after the other
+    // The lock is uncontended because a connection dispatches requests one at a time.
     let api = Mutex::new(api);
     Box::pin(async move {
         let begun = tokio::select! {
@@ -115,7 +120,7 @@ where
                         Poll::Pending => Poll::Pending,
                     });
                     tokio::select! {
-                        // an end must not come before the answer that it is to follow
+                        // Write a ready response before reacting to shutdown.
                         biased;
                         state = ended_or_waiting => match state {
                             Some(ended) => return ended,
@@ -142,7 +147,7 @@ where
                 if goes_on && now == Phase::Open {
                     continue;
                 }
-                // the client may be gone already
+                // The client may already have disconnected.
                 let _ = stream.shutdown().await;
                 return Ok(());
             }
@@ -185,7 +190,8 @@ where
     }
 }
 
-/// The stream of a connection that has nothing left to write, with what hyper has read of the next request.
+/// Tears down a flushed connection and returns its stream, with any bytes hyper read ahead put
+/// back.
 fn taken_back<S, A, B>(connection: http1::Connection<TokioIo<Rewound<S>>, A>) -> Rewound<S>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -198,7 +204,7 @@ where
     stream
 }
 
-/// A request that may wait for a change, on a connection that can wait with it: nothing of it is still to come.
+/// Returns whether a request can be parked: an HTTP/1.1 blocking query without a body.
 fn may_wait(request: &Request<Incoming>) -> bool {
     let asks = |query: &str| query.split('&').any(|pair| pair.starts_with("index=") || pair.starts_with("hash="));
     request.method() == Method::GET
@@ -207,12 +213,12 @@ fn may_wait(request: &Request<Incoming>) -> bool {
         && request.uri().query().is_some_and(asks)
 }
 
-/// One of the words of a `Connection` header is `close` (RFC 9110 7.6.1).
+/// Returns whether a `Connection` header contains the `close` option (RFC 9110 7.6.1).
 fn says_close(value: &HeaderValue) -> bool {
     value.to_str().is_ok_and(|words| words.split(',').any(|word| word.trim().eq_ignore_ascii_case("close")))
 }
 
-/// The same request with memory of its own: what hyper hands out lies in its buffer and would keep all of that.
+/// Copies the URI and header values, which would otherwise keep hyper's whole read buffer alive.
 fn detached(mut request: Request<Incoming>) -> Request<Incoming> {
     if let Ok(uri) = request.uri().to_string().try_into() {
         *request.uri_mut() = uri;
@@ -225,21 +231,21 @@ fn detached(mut request: Request<Incoming>) -> Request<Incoming> {
     request
 }
 
-/// The answer that the client of a connection waits for.
+/// The state of a connection's blocking query.
 #[derive(Default)]
 enum Awaited<B> {
     #[default]
     Nothing,
-    /// It is being made; the connection may have to end with it.
+    /// The handler is running. `closes` is set if the connection must close after the response.
     Coming { answer: BoxFuture<'static, Response<B>>, closes: bool },
-    /// It is about to be written.
+    /// The response is ready to be written.
     Here(Response<B>),
-    /// It has been handed to hyper, and nothing was asked since.
+    /// The response was handed to hyper, and no request has arrived since.
     Given,
 }
 
 impl<B> Awaited<B> {
-    /// hyper has nothing to do until the answer is there, or the next request.
+    /// Returns whether hyper is idle until the response or the next request arrives.
     fn needs_no_buffers(&self, requests: &Requests) -> bool {
         match self {
             Awaited::Coming { .. } => !requests.is_sending(),
@@ -248,7 +254,7 @@ impl<B> Awaited<B> {
         }
     }
 
-    /// The answer, and whether the connection ends with it.
+    /// Polls for the response and whether the connection closes after it.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<(Response<B>, bool)> {
         if let Awaited::Coming { answer, closes } = self {
             let answered = (ready!(answer.as_mut().poll(cx)), *closes);
@@ -265,7 +271,7 @@ impl<B> Awaited<B> {
     }
 }
 
-/// A stream with bytes that are read before its own.
+/// A stream with a prefix of bytes that were put back.
 struct Rewound<S> {
     before: Bytes,
     stream: S,
@@ -278,7 +284,7 @@ impl<S: AsyncRead + Unpin> Rewound<S> {
         }
     }
 
-    /// Waits until there is something to read, without memory for it; false when nothing will come.
+    /// Waits for data without holding a heap buffer. Returns false on EOF or error.
     fn hear(&mut self) -> impl Future<Output = bool> {
         poll_fn(|cx| {
             if self.before.is_empty() {
@@ -292,7 +298,7 @@ impl<S: AsyncRead + Unpin> Rewound<S> {
         })
     }
 
-    /// Reads as much as tells whether it begins with `expected`, and puts that back.
+    /// Peeks at the stream and returns whether it starts with `expected`.
     async fn begins_with(&mut self, expected: &[u8]) -> io::Result<bool> {
         let mut begin = BytesMut::zeroed(expected.len());
         let mut len = 0;
@@ -308,7 +314,8 @@ impl<S: AsyncRead + Unpin> Rewound<S> {
 }
 
 impl<S: AsyncRead + Unpin> Rewound<Watched<S>> {
-    /// Completes when the other side goes away. Once it has sent something that can no longer be told: what follows is read later.
+    /// Completes when the client disconnects. If it sends data instead, that is buffered and a
+    /// disconnect is no longer detected.
     async fn closed(&mut self) {
         let mut next = [0; 64];
         if self.before.is_empty() {
@@ -378,7 +385,7 @@ mod tests {
     use tokio::task::JoinHandle;
     use tower::service_fn;
 
-    /// A connection whose every request hands over a channel by which it is answered.
+    /// A test connection that yields, for each request, a channel for its response body.
     struct Served {
         client: DuplexStream,
         requests: mpsc::UnboundedReceiver<(String, mpsc::Sender<&'static str>)>,
@@ -397,7 +404,7 @@ mod tests {
                 let seen = format!("{}{}", request.uri(), headers.collect::<String>());
                 told.send((seen, answer)).expect("the test listens");
                 async move {
-                    let text: &str = answers.recv().await.expect("the test answers");
+                    let text: &str = answers.recv().await.expect("the test responds");
                     Ok::<_, Infallible>(Response::new(Full::new(Bytes::from_static(text.as_bytes()))))
                 }
             });
@@ -410,7 +417,7 @@ mod tests {
             Served { client, requests, phase, ended }
         }
 
-        /// Reads as much as `expected` has and compares it, whatever the date.
+        /// Reads until the data ends with `expected`, ignoring earlier bytes such as the date.
         async fn reads(&mut self, expected: &str) {
             let mut read = Vec::new();
             while !String::from_utf8_lossy(&read).ends_with(expected) {
@@ -443,7 +450,7 @@ mod tests {
     async fn after_an_answer_that_was_waited_for_any_request_may_follow_in_any_pieces() {
         let mut served = Served::new();
         let next = format!("GET /{} HTTP/1.1\r\n\r\n", "b".repeat(USUAL_REQUEST));
-        // more than the connection takes at once
+        // Larger than the connection's buffer.
         let long = &*format!("{}end", "x".repeat(3000)).leak();
         for cut in [0, 1, 100, next.len() - 1, next.len()] {
             let (early, late) = next.as_bytes().split_at(cut);

@@ -1,5 +1,5 @@
-//! How long a connection may keep an agent waiting: between requests, for the headers of one, and for taking an answer.
-//! Bodies have their own times, where they are read.
+//! Connection timeouts: idle, header read and response write. Request body timeouts are applied
+//! where bodies are read.
 
 use std::io;
 use std::pin::Pin;
@@ -11,25 +11,26 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tribune_telemetry::limits;
 
-/// The times of a connection.
+/// The timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionTimes {
-    /// Without a request under way and without a byte.
+    /// Maximum time with no request in flight and no data.
     pub idle: Duration,
-    /// From the first byte of a request to the end of its headers.
+    /// Maximum time from the first byte of a request to the end of its headers.
     pub head: Duration,
-    /// In which nothing of an answer is taken.
+    /// Maximum time that a write may make no progress.
     pub write: Duration,
-    /// For what a client still sends after the last answer.
+    /// Maximum time to drain client data after the last response (lingering close).
     pub last: Duration,
-    /// For the next piece of an answer, once a client sends nothing more: it may be gone, or have closed only its sending half.
+    /// Maximum wait for the next response chunk after EOF from the client, which may be gone or
+    /// only half-closed.
     pub half_closed: Duration,
 }
 
 impl Default for ConnectionTimes {
     fn default() -> Self {
         ConnectionTimes {
-            // longer than clients keep idle connections (90 s)
+            // Longer than clients keep idle connections (90 s).
             idle: Duration::from_secs(120),
             head: Duration::from_secs(10),
             write: Duration::from_secs(30),
@@ -39,7 +40,7 @@ impl Default for ConnectionTimes {
     }
 }
 
-/// The requests of a connection.
+/// Tracks the requests of one connection.
 #[derive(Debug, Default)]
 pub struct Requests {
     begun: AtomicU64,
@@ -50,30 +51,30 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Notes a request that is under way until what this returns is dropped.
+    /// Counts a request as in flight until the returned guard is dropped.
     pub fn begin(self: &Arc<Requests>) -> UnderWay {
         self.begun.fetch_add(1, Relaxed);
         self.under_way.fetch_add(1, Relaxed);
         UnderWay(self.clone())
     }
 
-    /// Something has been written that the client has yet to make room for.
+    /// Returns whether a write is blocked by backpressure from the client.
     pub fn is_sending(&self) -> bool {
         self.sending.load(Relaxed)
     }
 
-    /// All answers are out, and the connection stays for more.
+    /// Returns whether all responses are sent and the connection stays open.
     pub fn is_idle(&self) -> bool {
         self.under_way.load(Relaxed) == 0 && !self.is_sending() && !self.ending.load(Relaxed)
     }
 
-    /// Notes that the connection ends while its client still sends.
+    /// Records that the connection will close with request data unread.
     pub fn leave_unread(&self) {
         self.unread.store(true, Relaxed);
     }
 }
 
-/// A request that is under way.
+/// Guard for an in-flight request.
 pub struct UnderWay(Arc<Requests>);
 
 impl Drop for UnderWay {
@@ -82,16 +83,16 @@ impl Drop for UnderWay {
     }
 }
 
-/// What is waited for.
+/// What the reader is waiting for. The value is the number of requests begun so far.
 #[derive(Clone, Copy, PartialEq)]
 enum Wait {
-    /// The first byte of a request; so many had begun before.
+    /// The first byte of a request.
     Request(u64),
     /// The rest of its headers.
     Head(u64),
 }
 
-/// A time that is moved more often than it is waited for.
+/// A timer that is cheap to postpone, since it is reset far more often than it fires.
 #[derive(Default)]
 struct Alarm {
     at: Option<Instant>,
@@ -123,30 +124,30 @@ impl Alarm {
     }
 }
 
-/// A client that has sent nothing for so long after the last answer has read it, or never will.
+/// A lingering close ends after this much silence from the client.
 const LAST_PAUSE: Duration = Duration::from_secs(2);
 
-/// The first bytes of HTTP/2, with which a connection announces it.
+/// The first bytes of the HTTP/2 connection preface.
 const HTTP2: &[u8] = b"PRI";
 
-/// A stream that ends, or fails, when its client keeps it waiting.
+/// A stream that enforces [`ConnectionTimeouts`].
 pub struct Watched<S> {
     stream: S,
     times: ConnectionTimes,
     requests: Arc<Requests>,
-    /// How much of [`HTTP2`] has come; none when something else has.
+    /// Number of bytes of [`HTTP2`] matched so far, or `None` after a mismatch.
     announced: Option<usize>,
     wait: Option<Wait>,
     reading: Alarm,
     writing: Alarm,
-    /// Set while the end of what the client sends is kept from the reader, who would drop an answer that is on its way.
+    /// Set while EOF is withheld from hyper, which would otherwise drop a pending response.
     half_closed: Alarm,
-    /// When nothing more is read, since our side was closed.
+    /// The end of the lingering close, set once the write side is shut down.
     last: Option<Instant>,
 }
 
 impl<S> Watched<S> {
-    /// Watches a stream whose requests are noted in `requests`.
+    /// Wraps a stream whose requests are tracked in `requests`.
     pub fn new(stream: S, times: ConnectionTimes, requests: Arc<Requests>) -> Watched<S> {
         Watched {
             stream,
@@ -161,22 +162,22 @@ impl<S> Watched<S> {
         }
     }
 
-    /// The stream itself, of which nothing is kept back.
+    /// Returns the underlying stream, which reports EOF without delay.
     pub fn inner(&mut self) -> &mut S {
         &mut self.stream
     }
 
-    /// Its requests.
+    /// Returns the connection's request tracker.
     pub fn requests(&self) -> &Arc<Requests> {
         &self.requests
     }
 
-    /// The client is in the middle of a request that will not be answered, or whose answer came early.
+    /// Returns whether the client may still be sending a request that will not be read.
     fn is_cut(&self) -> bool {
         self.requests.unread.load(Relaxed) || matches!(self.wait, Some(Wait::Head(_)))
     }
 
-    /// Bytes have come.
+    /// Updates the read timeout after data arrived.
     fn hear(&mut self, bytes: &[u8]) {
         if let Some(seen) = self.announced
             && seen < HTTP2.len()
@@ -187,7 +188,7 @@ impl<S> Watched<S> {
             self.wait = None;
         }
         if self.announced == Some(HTTP2.len()) {
-            // its frames need not be requests: only those keep a connection
+            // HTTP/2 frames need not be requests, and only requests reset the idle timeout.
             return;
         }
         let begun = self.requests.begun.load(Relaxed);
@@ -199,7 +200,7 @@ impl<S> Watched<S> {
         }
     }
 
-    /// No bytes have come; ready when its time is over.
+    /// Polls the idle or header timeout while no data is available.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<Wait> {
         if self.requests.under_way.load(Relaxed) > 0 {
             self.wait = None;
@@ -218,7 +219,7 @@ impl<S> Watched<S> {
         self.reading.poll(cx).map(|()| wait)
     }
 
-    /// The client sends nothing more; ready when the reader may know.
+    /// Handles EOF from the client. Ready once hyper may see it.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.requests.under_way.load(Relaxed) == 0 && !self.requests.is_sending() {
             return Poll::Ready(());
@@ -229,7 +230,8 @@ impl<S> Watched<S> {
         self.half_closed.poll(cx)
     }
 
-    /// A piece of an answer is out. Whoever was kept from the end of the requests has to look again: it may have been the last one.
+    /// Wakes the reader after a write if EOF is being withheld, since that may have been the last
+    /// chunk.
     fn note_written(&mut self, cx: &Context<'_>, written: &Poll<io::Result<usize>>) {
         if self.half_closed.at.is_some() && written.is_ready() {
             self.half_closed.clear();
@@ -264,12 +266,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
                 }
                 this.poll_end(cx).map(Ok)
             }
-            // TLS that ends without `close_notify`: the requests before that were whole all the same
+            // TLS closed without `close_notify`. Earlier requests were still complete.
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 this.poll_end(cx).map(|()| Err(error))
             }
             Poll::Ready(failed) => Poll::Ready(failed),
-            // an idle connection ends as if the client had closed it
+            // On idle timeout, report EOF as if the client had closed.
             Poll::Pending => match ready!(this.poll_silence(cx)) {
                 Wait::Request(_) => Poll::Ready(Ok(())),
                 Wait::Head(_) => {
@@ -324,8 +326,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 }
 
 impl<S: AsyncRead + Unpin> Watched<S> {
-    /// Reads and forgets what the client still sends. Closing before would become a reset, which takes away the answer that the
-    /// client has not read yet.
+    /// Discards what the client still sends. Closing with unread data would send a TCP reset, which
+    /// destroys any response the client has not read yet.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut space = [0; 8 << 10];
         loop {
@@ -371,7 +373,7 @@ mod tests {
         assert_eq!(stream.read(&mut bytes).await.expect("read"), 4);
         let request = requests.begin();
         let waiting = tokio::time::timeout(Duration::from_millis(500), stream.read(&mut bytes)).await;
-        assert!(waiting.is_err(), "a request under way may pause");
+        assert!(waiting.is_err(), "no timeout while a request is in flight");
         drop(request);
         client.write_all(b"G").await.expect("sent");
         assert_eq!(stream.read(&mut bytes).await.expect("read"), 1);
@@ -401,7 +403,7 @@ mod tests {
         let times = ConnectionTimes { idle: LONG, head: LONG, write: LONG, last: LONG, half_closed: LONG };
         let (mut stream, mut client, requests) = watched(times);
         client.write_all(&[0; 1000]).await.expect("sent");
-        stream.shutdown().await.expect("an end at once: nothing was cut short");
+        stream.shutdown().await.expect("closes immediately without an unread request");
         requests.leave_unread();
         let (closed, sent) = tokio::join!(stream.shutdown(), async {
             client.write_all(&[0; 5000]).await.expect("taken");
@@ -415,17 +417,17 @@ mod tests {
         while client.write_all(&[0; 1000]).await.is_ok() {
             tokio::task::yield_now().await;
         }
-        closed.await.expect("a task").expect("it is given up");
+        closed.await.expect("a task").expect("lingering times out");
     }
 
     #[tokio::test]
     async fn a_client_that_takes_nothing_is_given_up() {
         let (mut stream, mut client, _) =
             watched(ConnectionTimes { idle: LONG, head: LONG, write: SHORT, last: LONG, half_closed: LONG });
-        stream.write_all(&[0; 1000]).await.expect("there is room");
+        stream.write_all(&[0; 1000]).await.expect("fits in the buffer");
         client.read_exact(&mut [0; 500]).await.expect("read");
-        stream.write_all(&[0; 500]).await.expect("there is room again");
-        let failed = stream.write_all(&[0; 1]).await.expect_err("nothing is taken");
+        stream.write_all(&[0; 500]).await.expect("fits in the buffer again");
+        let failed = stream.write_all(&[0; 1]).await.expect_err("the client is not reading");
         assert_eq!(failed.kind(), io::ErrorKind::TimedOut);
     }
 }

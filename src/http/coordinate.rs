@@ -24,7 +24,8 @@ encodings! {
     OTHER_SEGMENT: IndexedCoordinates, reply => segment(reply, false);
 }
 
-/// The rows of the default segment, or of a named one; named segments do not exist here, but rows from outside may.
+/// Returns the rows of the default segment, or of all named ones. Tribune has no named segments,
+/// but external rows may.
 fn segment(reply: &IndexedCoordinates, default: bool) -> Vec<&NodeCoordinate> {
     reply.coordinates.iter().filter(|row| row.segment.is_empty() == default).collect()
 }

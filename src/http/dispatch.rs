@@ -1,5 +1,5 @@
-//! What happens at an endpoint: the checks that come before its handler, the handler, and what its result looks like
-//! (`spec/http-api.md` 1.2 to 1.5).
+//! Dispatches a request to its handler: common checks, the handler call, and conversion of the
+//! result to a response (`spec/http-api.md` 1.2 to 1.5).
 
 use super::Settings;
 use super::answer::{self, Answer, Payload};
@@ -21,11 +21,13 @@ use tribune_telemetry::limits;
 use tribune_types::validate::has_unprintable;
 use tribune_types::{Error, Result};
 
-/// Answers a request to an endpoint. In a box of its own: the layers around it pass on what they are given, and this is large. A function with a
-/// block in it and no asynchronous one, which would keep room for its arguments twice while it waits.
+/// Handles a request to an endpoint.
+///
+/// The future is boxed because it is large and the middleware would otherwise move it around. This
+/// is not an `async fn`, whose future would store the arguments twice during a blocking query.
 pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
     let (mut parts, body) = request.into_parts();
-    // what the router has left there goes now: a request may wait for long
+    // Free the router's extensions now, since the request may block for a long time.
     let origin = Origin::of(&std::mem::take(&mut parts.extensions)).clone();
     let body = Upload::new(body);
     Box::pin(async move {
@@ -47,7 +49,7 @@ pub fn endpoint(route: &'static Route, request: Request) -> BoxFuture<'static, R
     })
 }
 
-/// Answers a request that leads to no endpoint.
+/// Handles a request that matches no endpoint.
 pub async fn elsewhere(request: Request) -> Result<Response, Infallible> {
     let (parts, _) = request.into_parts();
     let settings = &Origin::of(&parts.extensions).settings;
@@ -58,7 +60,8 @@ pub async fn elsewhere(request: Request) -> Result<Response, Infallible> {
     })
 }
 
-/// An answer that leads to another path, the query kept. Clients go on after a 301 with GET, which would lose a write without a word.
+/// Redirects to `path`, preserving the query. Writes get a 307, because clients follow a 301 with
+/// GET and would silently lose the write.
 pub fn redirect(parts: &Parts, path: &str) -> Response {
     let target = match parts.uri.query() {
         Some(query) => format!("{path}?{query}"),
@@ -84,7 +87,7 @@ pub fn redirect(parts: &Parts, path: &str) -> Response {
     finish(answer, headers)
 }
 
-/// The checks that come before a handler, and the handler.
+/// Runs the common checks and then the handler.
 async fn respond(call: &mut Call<'_>) -> Result<Answer> {
     let (settings, route, parts) = (call.settings, call.route, call.parts);
     if is_blocked(settings, route.path, call.rest) {
@@ -121,13 +124,13 @@ async fn respond(call: &mut Call<'_>) -> Result<Answer> {
     let mut answer = (route.handler)(call).await?;
     let bare = matches!(&answer.payload, Payload::Whole(body) if body.is_empty());
     if bare && answer.status == StatusCode::OK && answer.content_type.is_some() && matches!(method, "GET" | "DELETE") {
-        // An answer without a result echoes the content type of a request that needs none.
+        // An empty response to a GET or DELETE echoes the request's content type.
         answer.content_type = parts.headers.get(header::CONTENT_TYPE).cloned().or(answer.content_type);
     }
     Ok(answer)
 }
 
-/// The decoded path begins with a blocked prefix.
+/// Returns whether the decoded path starts with a blocked prefix.
 fn is_blocked(settings: &Settings, route: &str, rest: &str) -> bool {
     !settings.block_endpoints.is_empty() && {
         let path = format!("{route}{rest}");
@@ -140,7 +143,7 @@ fn may_write(settings: &Settings, client: Option<SocketAddr>) -> bool {
     networks.is_empty() || client.is_some_and(|client| networks.iter().any(|network| network.contains(client.ip())))
 }
 
-/// The answer as it goes out, with these headers.
+/// Converts a handler's response to a hyper response with the given headers.
 pub fn finish(answer: Answer, mut headers: HeaderMap) -> Response {
     if let Some(content_type) = answer.content_type {
         headers.insert(header::CONTENT_TYPE, content_type);

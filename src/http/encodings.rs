@@ -1,5 +1,5 @@
-//! The forms in which one read can be encoded: compact, indented and pretty JSON, each plain or compressed. Equal reads
-//! in one form share one body, so compressing costs nothing for the second reader.
+//! The encodings of a read result: compact, indented and pretty JSON, each plain or gzipped.
+//! Identical reads with the same encoding share one body, so it is compressed only once.
 
 use super::json::Style;
 use tribune_server::Encoding;
@@ -11,7 +11,7 @@ pub struct Encodings<R: 'static> {
 }
 
 impl<R> Encodings<R> {
-    /// The form that a request wants.
+    /// Returns the encoding for a style and compression setting.
     pub fn form(&self, style: Style, gzip: bool) -> &Encoding<R> {
         let style = match style {
             Style::Compact => 0,
@@ -61,10 +61,10 @@ macro_rules! encodings {
 }
 pub(super) use encodings;
 
-/// Encodes a view; small bodies are not compressed.
+/// Encodes a view. Small bodies are never compressed.
 ///
 /// # Errors
-/// As [`super::json::to_bytes`].
+/// Returns the same errors as [`super::json::to_bytes`].
 pub fn encode<T: serde::Serialize>(view: T, style: Style, gzip: bool) -> tribune_types::Result<bytes::Bytes> {
     let body = super::json::to_bytes(&view, style)?;
     Ok(if gzip && body.len() >= super::answer::GZIP_FROM { super::answer::gzip(&body) } else { body })

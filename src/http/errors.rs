@@ -1,9 +1,9 @@
-//! From an error to an HTTP status: the one place that decides (`spec/http-api.md` 1.3).
+//! Maps errors to HTTP status codes (`spec/http-api.md` 1.3).
 
 use hyper::StatusCode;
 use tribune_types::{Error, ErrorKind};
 
-/// The status that answers an error.
+/// Returns the status code for an error.
 pub fn status(error: &Error) -> StatusCode {
     match error.kind {
         Some(ErrorKind::PermissionDenied | ErrorKind::UnknownToken | ErrorKind::AclNotFound) => StatusCode::FORBIDDEN,

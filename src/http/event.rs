@@ -1,4 +1,5 @@
-//! `/v1/event` (`spec/http-api.md` 3.10): user events, fired in a datacenter and listed as this agent saw them.
+//! `/v1/event` (`spec/http-api.md` 3.10): fires user events and lists those that this agent has
+//! received.
 
 use super::answer::Answer;
 use super::call::{Call, INDEX};
@@ -17,7 +18,7 @@ routes! {
     "/v1/event/list" "GET" list, READ;
 }
 
-/// Longest wait of a blocking list, also the default.
+/// Maximum and default wait time of a blocking list.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
 async fn fire(call: &mut Call<'_>) -> Result<Answer> {

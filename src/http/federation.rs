@@ -1,4 +1,4 @@
-//! `/v1/internal/federation-state*`: where the datacenters have their mesh gateways (`spec/mesh.md` 14).
+//! `/v1/internal/federation-state*`: the mesh gateways of each datacenter (`spec/mesh.md` 14).
 
 use super::answer::Answer;
 use super::call::Call;
@@ -42,7 +42,7 @@ async fn state(call: &mut Call<'_>) -> Result<Answer> {
     let found = match call.agent.call::<FederationStateGet>(request).await {
         Ok(found) => found,
         Err(refusal) => {
-            // as with other reads
+            // Send zeroed metadata on errors, as other reads do.
             call.set_meta(&QueryMeta::default());
             return Err(refusal);
         }
@@ -51,6 +51,6 @@ async fn state(call: &mut Call<'_>) -> Result<Answer> {
         return Ok(Answer::empty(StatusCode::NOT_FOUND));
     }
     call.set_meta(&found.meta);
-    // the one answer whose metadata stands in the body too
+    // This is the only response that also has the query metadata in its body.
     call.json(&found)
 }

@@ -1,4 +1,4 @@
-//! Requests and the bodies of writes, for `tribune_fuzzing`.
+//! Fuzz entry points for request targets and write bodies, used by `tribune_fuzzing`.
 
 use super::answer::Payload;
 use super::decode::bodies::*;
@@ -27,10 +27,10 @@ use tribune_types::requests::CoordinateUpdateRequest;
 use tribune_types::validate::has_unprintable;
 use tribune_types::{DeregisterRequest, GoDuration, PreparedQuery, RegisterRequest, msgpack};
 
-/// Name of a body, and how it is read.
+/// The name and decoder of a body.
 pub(super) type Body = (&'static str, fn(&[u8]));
 
-/// The bodies of all writes but those of access control.
+/// All write bodies except the ACL ones.
 const BODIES: &[Body] = &[
     ("check_register", |body| {
         if let Some(wanted) = object::<agent_checks::Registration>(body, &CHECK_REGISTER) {
@@ -71,12 +71,12 @@ fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static super::dec
     decode(body, &FieldType::Object(shape)).ok()
 }
 
-/// What goes on to a server arrives there as it left.
+/// Asserts that a request survives the RPC encoding unchanged.
 pub(super) fn sent<T: Serialize + DeserializeOwned>(request: Option<T>) {
     let Some(request) = request else { return };
     let bytes = msgpack::to_vec(&request).expect("requests can be encoded");
-    let again: T = msgpack::from_slice(&bytes).expect("what was encoded is read");
-    assert_eq!(msgpack::to_vec(&again).expect("as before"), bytes, "a request changes on its way");
+    let again: T = msgpack::from_slice(&bytes).expect("encoded request decodes");
+    assert_eq!(msgpack::to_vec(&again).expect("as before"), bytes, "request does not round-trip");
 }
 
 /// Decodes the body of a write.
@@ -87,7 +87,7 @@ pub fn body(name: &str, body: &[u8]) {
     }
 }
 
-/// A row, and the argument with which a request came there.
+/// The matched route and its path argument.
 #[derive(Clone)]
 struct Lead(&'static str, String);
 
@@ -101,14 +101,14 @@ async fn nowhere(_: Request) -> Result<Response, Infallible> {
     Ok(Response::new(Payload::Whole(Bytes::new())))
 }
 
-/// Where the table leads a path: to a row with an argument, or `redirect` and the new path.
+/// Routes a path and returns the route and its argument, or `redirect` and the new path.
 pub(super) fn lead(path: &str) -> Option<(&'static str, String)> {
     static TABLE: LazyLock<Router> =
         LazyLock::new(|| routes::router(|route| service_fn(move |request| met(route, request)), service_fn(nowhere)));
     let uri = Uri::from(PathAndQuery::try_from(path).ok().filter(|uri| uri.path() == path)?);
     let mut request = Request::new(Empty::empty());
     *request.uri_mut() = uri;
-    let answer = TABLE.clone().call(request).now_or_never().expect("nothing is waited for");
+    let answer = TABLE.clone().call(request).now_or_never().expect("routing is synchronous");
     let Ok(mut answer) = answer;
     if let Some(Lead(row, argument)) = answer.extensions_mut().remove() {
         return Some((row, argument));
@@ -116,14 +116,14 @@ pub(super) fn lead(path: &str) -> Option<(&'static str, String)> {
     Some(("redirect", answer.headers().get(LOCATION)?.to_str().ok()?.to_owned()))
 }
 
-/// Reads a request line's path and query, then one line of header values each.
+/// Parses a path and query from the first line, and a header value from each further line.
 pub fn request(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let mut lines = text.split('\n');
     let target = lines.next().unwrap_or_default();
     let (path, query) = target.split_once('?').map_or((target, None), |(path, query)| (path, Some(query)));
     if let Some(clean) = routes::cleaned(path) {
-        assert_eq!(routes::cleaned(&clean), None, "cleaning is done once");
+        assert_eq!(routes::cleaned(&clean), None, "cleaning is idempotent");
     }
     has_unprintable(&unescape(path));
     if params::escapes_are_valid(path)
@@ -136,8 +136,8 @@ pub fn request(data: &[u8]) {
         let _ = params.options(GoDuration(1_000_000_000));
         params.node_meta();
         let encoded = params.encode();
-        let again = Params::parse(Some(&encoded)).expect("what was encoded is read");
-        assert_eq!(again.encode(), encoded, "parameters change on their way");
+        let again = Params::parse(Some(&encoded)).expect("encoded parameters parse");
+        assert_eq!(again.encode(), encoded, "parameters do not round-trip");
     }
     lines.for_each(|line| drop(params::cache_control(line)));
 }

@@ -15,7 +15,7 @@ use tribune_types::requests::{
 };
 use tribune_types::{CheckServiceNode, CheckStatus, Error, NodeService, Result};
 
-/// What all reads of this group have.
+/// Route flags shared by the health reads.
 const LIST: u16 = READ | FILTER | EFFECTIVE | DISCOVERY | META | NS | REPEATS;
 
 routes! {
@@ -33,7 +33,8 @@ encodings! {
     PASSING: IndexedCheckServiceNodes, reply => Instances { rows: &reply.nodes, only_passing: true };
 }
 
-/// A service as health and catalog answers show it: tags are never null.
+/// Returns the service with null tags replaced by an empty list, as health and catalog responses
+/// show it.
 pub fn shown_service(service: &Arc<NodeService>) -> Arc<NodeService> {
     if service.tags.is_some() {
         return service.clone();
@@ -112,7 +113,7 @@ async fn state(call: &mut Call<'_>) -> Result<Answer> {
     call.read::<HealthChecksInState>(request, &CHECKS).await
 }
 
-/// Which connection a caller wants to the service.
+/// How the caller wants to reach the service.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Through {
     Itself,
@@ -153,7 +154,8 @@ async fn instances(call: &mut Call<'_>, through: Through) -> Result<Answer> {
     Ok(answer)
 }
 
-/// Whether the reference answers from a view that is fed by events (`spec/semantics.md` 24.3).
+/// Returns whether Consul would serve this read from its streaming backend (`spec/semantics.md`
+/// 24.3).
 fn is_streamed(call: &Call<'_>, request: &ServiceRequest) -> bool {
     let plain = !request.ingress && !request.merge_central_config && request.source.node.is_empty();
     let waits = request.query.min_query_index > 0 || request.query.use_cache;

@@ -39,13 +39,13 @@ async fn intentions(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// The intention of a body.
+/// Decodes the intention in the request body.
 async fn body(call: &mut Call<'_>) -> Result<Result<Intention, String>> {
     let body = call.bytes(BODY_LIMIT).await?;
     Ok(decode(&body, &FieldType::Object(&INTENTION)))
 }
 
-/// Refuses partitions and namespaces: this edition has one of each.
+/// Rejects non-default partitions and namespaces, which are Enterprise features.
 fn check_edition(intention: &Intention) -> Result<()> {
     let is_default = |name: &str| name.is_empty() || name.eq_ignore_ascii_case("default");
     for (name, place) in [(&intention.destination_partition, "destination"), (&intention.source_partition, "source")] {
@@ -77,7 +77,7 @@ async fn create(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&json!({ "ID": id }))
 }
 
-/// An intention as the answer. An id that is none is the caller's fault.
+/// Responds with one intention. A malformed ID yields 400.
 async fn get(call: &mut Call<'_>, request: IntentionQueryRequest) -> Result<Answer> {
     let found = call.fetch::<IntentionGet>(request, &ONE).await.map_err(|error| match error {
         error if error.is(ErrorKind::NotFound) => Error::not_found(error.text),
@@ -112,7 +112,8 @@ fn query(call: &Call<'_>) -> IntentionQueryRequest {
     IntentionQueryRequest { datacenter: call.datacenter(), query: call.read_options(), ..Default::default() }
 }
 
-/// A service in a parameter: `[[partition/]namespace/]name`, where it may be `peer:<peer>/[namespace/]name`.
+/// A service name in a parameter: `[[partition/]namespace/]name`, or `peer:<peer>/[namespace/]name`
+/// where peers are allowed.
 struct Named {
     peer: String,
     name: String,
@@ -120,7 +121,7 @@ struct Named {
 
 impl Named {
     fn parse(text: &str, peers: bool) -> Result<Named, &'static str> {
-        // a peer stands where a partition may stand
+        // A peer takes the position of the partition.
         let (peer, rest) = match text.strip_prefix("peer:").filter(|_| peers) {
             None => ("", text),
             Some(rest) => rest.split_once('/').ok_or("need to specify the service name as well")?,
@@ -129,7 +130,7 @@ impl Named {
     }
 }
 
-/// The only value of a parameter.
+/// Returns the value of a parameter that must occur exactly once.
 fn required<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
     let mut values = call.params.all(name);
     match (values.next(), values.next()) {
@@ -138,7 +139,7 @@ fn required<'c>(call: &'c Call<'_>, name: &'c str) -> Result<&'c str> {
     }
 }
 
-/// The service in a parameter.
+/// Parses the service name in a required parameter.
 fn named(call: &Call<'_>, param: &str, peers: bool) -> Result<Named> {
     let text = required(call, param)?;
     Named::parse(text, peers).map_err(|why| Error::new(format!("{param} {} is invalid: {why}", go_quote(text))))
@@ -178,7 +179,7 @@ async fn exact(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&true)
 }
 
-/// The only namespace that there is. Servers before version 1.9 want it named.
+/// Returns the only namespace. Consul servers before 1.9 require it explicitly.
 fn namespace() -> String {
     "default".to_owned()
 }
@@ -217,7 +218,7 @@ async fn matching(call: &mut Call<'_>) -> Result<Answer> {
 
 async fn check(call: &mut Call<'_>) -> Result<Answer> {
     let source_type = call.params.get("source-type").unwrap_or(CONSUL).to_owned();
-    // what is no service here has a name of its own kind
+    // Sources of other types have their own name formats.
     let source_name = match source_type == CONSUL {
         true => named(call, "source", false)?.name,
         false => required(call, "source")?.to_owned(),

@@ -1,4 +1,5 @@
-//! JSON as Go writes it: `<`, `>`, `&`, U+2028 and U+2029 escaped, floats in Go's form (`spec/http-api.md` 1.4).
+//! Go-compatible JSON encoding: `<`, `>`, `&`, U+2028 and U+2029 are escaped, and floats use Go's
+//! format (`spec/http-api.md` 1.4).
 //!
 //! Map keys are sorted by the types (`BTreeMap`); opaque values are sorted when they are read (`decode`).
 
@@ -9,14 +10,14 @@ use serde_json::ser::{CompactFormatter, Formatter, PrettyFormatter};
 use std::io::{self, Write};
 use tribune_types::{Error, Result};
 
-/// How a document is laid out.
+/// The layout of a JSON document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
     /// No white space.
     Compact,
-    /// Four spaces a level: what agents in dev mode answer.
+    /// Indented by four spaces. The default in dev mode.
     Indented,
-    /// Four spaces a level and a final newline: `?pretty`.
+    /// Indented by four spaces, with a final newline. Selected by `?pretty`.
     Pretty,
 }
 
@@ -32,17 +33,17 @@ const MAX_DEEP_INDENT_BYTES: usize = 4 << 20;
 /// Encodes a value.
 ///
 /// # Errors
-/// When a value refuses to be written, which only non-finite floats do.
+/// Returns an error if the value cannot be serialized.
 pub fn to_bytes<T: Serialize + ?Sized>(value: &T, style: Style) -> Result<Bytes> {
     let mut out = Vec::with_capacity(256);
     write(&mut out, value, style)?;
     Ok(Bytes::from(out))
 }
 
-/// Encodes a value to the end of `out`.
+/// Appends an encoded value to `out`.
 ///
 /// # Errors
-/// As [`to_bytes`].
+/// Returns the same errors as [`to_bytes`].
 pub fn write<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T, style: Style) -> Result<()> {
     let result = match style {
         Style::Compact => {
@@ -60,8 +61,8 @@ pub fn write<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T, style: Style) 
     Ok(())
 }
 
-/// A value in which checks without tags have null for them: transactions and the web UI get what the state has, all others an
-/// empty list.
+/// Serializes empty check `ServiceTags` as null. Transaction and UI responses need that, while all
+/// others have an empty list.
 pub struct NullTags<T>(pub T);
 
 impl<T: Serialize> Serialize for NullTags<T> {
@@ -123,7 +124,8 @@ impl Formatter for Indenter {
 /// Adds Go's escapes and floats to a layout.
 struct GoFormat<F>(F);
 
-/// The escape of the character at `bytes[at..]` and its length in bytes, for characters that Go escapes for HTML.
+/// Returns Go's HTML escape for the character at `bytes[at..]`, and the character's length in
+/// bytes.
 fn html_escape(bytes: &[u8], at: usize) -> Option<(&'static [u8], usize)> {
     match bytes[at] {
         b'<' => Some((b"\\u003c", 1)),
@@ -175,7 +177,7 @@ impl<F: Formatter> Formatter for GoFormat<F> {
     #[inline]
     fn write_string_fragment<W: ?Sized + Write>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
         let bytes = fragment.as_bytes();
-        // without an end at the first one, so that many bytes are looked at together
+        // No early exit, so that the loop vectorizes.
         let has_escapes = bytes.iter().fold(false, |found, byte| found | matches!(byte, b'<' | b'>' | b'&' | 0xe2));
         if !has_escapes {
             return writer.write_all(bytes);

@@ -16,10 +16,10 @@ routes! {
     "/v1/operator/keyring" "GET,POST,PUT,DELETE" keyring;
 }
 
-/// Most members that relay an answer.
+/// Maximum number of members that relay a response.
 const MAX_RELAY: i64 = 5;
 
-/// What a change is about.
+/// The body of a keyring change.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Body {
@@ -28,7 +28,7 @@ pub(super) struct Body {
     relay_factor: u8,
 }
 
-/// A pool's answer as HTTP shows it.
+/// The API representation of one pool's response.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Shown<'a> {
@@ -65,7 +65,7 @@ fn shown(response: &KeyringResponse) -> Shown<'_> {
     }
 }
 
-/// The failures of all pools in one text.
+/// Combines the failures of all pools into one error.
 fn failures(responses: &[KeyringResponse]) -> Result<()> {
     let mut errors = Vec::new();
     for response in responses.iter().filter(|response| !response.error.is_empty()) {
@@ -78,7 +78,7 @@ fn failures(responses: &[KeyringResponse]) -> Result<()> {
     validate::error_list(&errors).map_or(Ok(()), |text| Err(Error::new(text)))
 }
 
-/// `?relay-factor=`; the body's when it is absent.
+/// Parses `?relay-factor=`, falling back to the body's value.
 fn relay_factor(text: &str, given: u8) -> Result<u8> {
     if text.is_empty() {
         return Ok(given);
@@ -102,7 +102,7 @@ fn relay_factor(text: &str, given: u8) -> Result<u8> {
     }
 }
 
-/// `?local-only=`, for lists.
+/// Parses `?local-only=`, which is valid only for list requests.
 fn local_only(text: &str, is_list: bool) -> Result<bool> {
     if text.is_empty() {
         return Ok(false);

@@ -27,7 +27,7 @@ encodings! {
     KEYS: IndexedKeyList, reply => &reply.keys;
 }
 
-/// The value alone; the bytes are those of the state.
+/// The raw value, sharing its bytes with the state store.
 static RAW: Encodings<IndexedDirEntries> = {
     const FORM: Encoding<IndexedDirEntries> = Encoding { name: "RAW", encode: raw };
     Encodings { forms: [FORM; 6] }
@@ -39,25 +39,26 @@ fn raw(reply: &IndexedDirEntries) -> Result<Bytes> {
 }
 
 async fn kv(call: &mut Call<'_>) -> Result<Answer> {
-    // Keys are text here: bytes that are none would all fall together on U+FFFD and overwrite each other.
+    // Keys are strings. Invalid UTF-8 would collapse to U+FFFD, making distinct keys overwrite each
+    // other.
     if percent_decode_str(call.parts.uri.path()).decode_utf8().is_err() {
         return Err(Error::bad_request("Invalid key name: not valid UTF-8"));
     }
     let lists_names = call.method() == "GET" && call.params.has("keys");
     if call.params.has("contains") && !lists_names {
-        // who means a few of the keys must not read, write or delete others
-        return Err(Error::bad_request("Invalid contains: it goes with ?keys alone"));
+        // Ignoring the parameter would read, write or delete more keys than the client intends.
+        return Err(Error::bad_request("Invalid contains: it can only be used with ?keys"));
     }
     match call.method() {
         "GET" if lists_names => keys(call).await,
         "GET" => get(call).await,
-        // in boxes, because the many who wait for a key shall not have room for these
+        // Boxed so that these do not enlarge the future of every blocking query.
         "PUT" => Box::pin(put(call)).await,
         _ => Box::pin(delete(call)).await,
     }
 }
 
-/// The key of a request that is about one key.
+/// Returns the key of a single-key request.
 fn key(call: &Call<'_>) -> Result<String> {
     call.argument("Missing key name").map(str::to_owned)
 }
@@ -87,7 +88,7 @@ async fn keys(call: &mut Call<'_>) -> Result<Answer> {
     let found = match call.params.get("contains") {
         Some(contains) => {
             let request = KeySearchRequest { datacenter, prefix, contains: contains.to_owned(), separator, query };
-            // a server says the same, but its errors come without a status
+            // Servers validate this too, but their errors carry no HTTP status.
             request.words()?;
             call.fetch::<KvsSearchKeys>(request, &KEYS).await?
         }
@@ -102,7 +103,7 @@ async fn keys(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// A folder of keys of which nothing but the names is known, for the web UI; and no locks.
+/// Lists a KV directory for the web UI from key names alone, without lock information.
 pub(super) async fn folder(call: &mut Call<'_>) -> Result<Answer> {
     let request = KeyListRequest {
         datacenter: call.datacenter(),
@@ -121,7 +122,7 @@ pub(super) async fn folder(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&reply.keys.iter().map(known).collect::<Vec<_>>())
 }
 
-/// At most one of these parameters may be there.
+/// Rejects a request that has more than one of these parameters.
 fn refuse_conflict(call: &Call<'_>, flags: &[&str]) -> Result<()> {
     if flags.iter().filter(|flag| call.params.has(flag)).count() <= 1 {
         return Ok(());
@@ -129,7 +130,7 @@ fn refuse_conflict(call: &Call<'_>, flags: &[&str]) -> Result<()> {
     Err(Error::bad_request(format!("Conflicting flags: {}\n", call.params.encode())))
 }
 
-/// The text about a body that is too large; `length` when it is known.
+/// Returns the 413 error for a body over the limit, with its `length` if known.
 pub fn too_large(length: Option<u64>, limit: u64, setting: &str) -> Error {
     if setting == "kv_max_value_size" {
         limits::KV_VALUE.exceeded()
@@ -169,7 +170,8 @@ async fn put(call: &mut Call<'_>) -> Result<Answer> {
         return Err(too_large(Some(length), limit, "kv_max_value_size"));
     }
     if call.is_large() && call.datacenter().is_empty() && call.config().server {
-        // nothing large is read for who may not write; client agents may not know the newest permissions
+        // Authorize before reading a large body. Only on servers, since a client agent's ACL cache
+        // may be stale.
         call.require(Resource::Key, Access::Write, &entry.key).await?;
     }
     let value = call.bytes(limit as usize).await;
@@ -200,7 +202,7 @@ async fn apply(call: &Call<'_>, op: KvOp, dir_ent: DirEntry) -> Result<bool> {
     call.agent.call::<KvsApply>(request).await
 }
 
-/// `true` or `false`, without the JSON machinery.
+/// Responds with `true` or `false` without running the JSON encoder.
 fn boolean(call: &Call<'_>, value: bool) -> Result<Answer> {
     let text: &'static str = match (value, call.style) {
         (true, Style::Pretty) => "true\n",

@@ -1,7 +1,7 @@
-//! What happens to requests and answers on their way, whatever the endpoint. The order is in `api`.
+//! Tower middleware shared by all endpoints. `api` defines the order.
 //!
-//! A layer is a function from the service behind it to one that does more. None of their futures is boxed: of
-//! all that is on the way, axum's router and the endpoint alone allocate for each request.
+//! Each layer is a function that wraps a service. None of their futures is boxed, so only axum's
+//! router and the endpoint allocate per request.
 
 use super::Settings;
 use super::answer::{self, Answer, GZIP_FROM, Payload};
@@ -30,25 +30,25 @@ use tribune_telemetry::metrics::LabelledSample;
 
 pub use axum::extract::Request;
 
-/// An answer before the router takes it.
+/// A response before the router erases its body type.
 pub type Response = hyper::Response<Payload>;
 
-/// A service that always has an answer; the types are the bodies of requests and answers.
-pub trait Answers<Asked, Told>:
-    Service<hyper::Request<Asked>, Response = hyper::Response<Told>, Error = Infallible, Future: Send + 'static>
+/// An infallible service, generic over its request and response body types.
+pub trait Answers<ReqBody, ResBody>:
+    Service<hyper::Request<ReqBody>, Response = hyper::Response<ResBody>, Error = Infallible, Future: Send + 'static>
     + Send
     + 'static
 {
 }
 
-impl<S, Asked, Told> Answers<Asked, Told> for S where
-    S: Service<hyper::Request<Asked>, Response = hyper::Response<Told>, Error = Infallible, Future: Send + 'static>
+impl<S, ReqBody, ResBody> Answers<ReqBody, ResBody> for S where
+    S: Service<hyper::Request<ReqBody>, Response = hyper::Response<ResBody>, Error = Infallible, Future: Send + 'static>
         + Send
         + 'static
 {
 }
 
-/// A service behind the router, which makes a copy for each request.
+/// A service behind the router, which clones it for each request.
 pub trait Inner: Answers<Body, Payload> + Clone + Sync {}
 
 impl<S: Answers<Body, Payload> + Clone + Sync> Inner for S {}
@@ -56,10 +56,10 @@ impl<S: Answers<Body, Payload> + Clone + Sync> Inner for S {}
 static DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 static TRANSLATE: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
 
-/// What a client with too many requests under way is answered.
-const TOO_MANY_REQUESTS: &str = "Your IP has too many requests under way, please rate limit your calls\n";
+/// The response body for a client with too many in-flight requests.
+const TOO_MANY_REQUESTS: &str = "Your IP has too many requests in flight, please rate limit your calls\n";
 
-/// A body that tells when it has been sent, or given up.
+/// A response body that holds the request's permits until it is sent or dropped.
 pub struct Counted {
     body: Body,
     _turn: Option<Turn>,
@@ -83,7 +83,7 @@ impl hyper::body::Body for Counted {
     }
 }
 
-/// Refuses clients that have too many requests under way. One is under way until its answer has been taken.
+/// Limits the in-flight requests per client. A request counts until its response has been sent.
 pub fn requests_limited(
     mut inner: impl Answers<Body, Body>,
     origin: Arc<Origin>,
@@ -103,7 +103,7 @@ pub fn requests_limited(
     })
 }
 
-/// Adds `http_config.response_headers`; the API's own win.
+/// Adds `http_config.response_headers` without overriding the API's own headers.
 pub fn configured_headers(inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
     inner.map_response(move |mut answer: hyper::Response<Body>| {
         for (name, value) in &origin.settings.response_headers {
@@ -115,7 +115,7 @@ pub fn configured_headers(inner: impl Answers<Body, Body>, origin: Arc<Origin>) 
     })
 }
 
-/// Refuses paths that cannot be read or printed, and sends those on that are not clean.
+/// Rejects paths with invalid escapes or unprintable characters, and redirects non-canonical ones.
 pub fn paths_checked(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
     service_fn(move |request: Request| {
         let path = request.uri().path();
@@ -132,7 +132,7 @@ pub fn paths_checked(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -
     })
 }
 
-/// Times requests, and logs them for those who want to see each.
+/// Records request latency and logs each request at DEBUG.
 pub fn measured(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     service_fn(move |request: Request| {
         let timing = Timing::begin(route, &request, Origin::of(request.extensions()));
@@ -140,7 +140,7 @@ pub fn measured(mut inner: impl Inner, route: &'static Route) -> impl Inner {
     })
 }
 
-/// A request that is timed.
+/// The latency measurement of one request.
 pub struct Timing {
     started: Instant,
     times: &'static LabelledSample<2>,
@@ -148,14 +148,14 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// From now on.
+    /// Starts the measurement.
     pub fn begin(route: &Route, request: &Request, origin: &Arc<Origin>) -> Timing {
         let logged = tracing::event_enabled!(target: "agent.http", tracing::Level::DEBUG)
             .then(|| Box::new((request.method().clone(), redact(request.uri()), origin.clone())));
         Timing { started: Instant::now(), times: route.times.of(request.method()), logged }
     }
 
-    /// It has its answer.
+    /// Records the latency once the response is ready.
     pub fn end(self) {
         self.times.since(self.started);
         if let Some((method, url, from)) = self.logged.as_deref() {
@@ -165,7 +165,7 @@ impl Timing {
     }
 }
 
-/// Adds the headers of every endpoint.
+/// Adds the headers that every endpoint sends.
 pub fn endpoint_headers(inner: impl Inner, settings: &Settings) -> impl Inner {
     let (policy, translates) = (settings.default_policy.clone(), settings.translate_wan_addrs);
     inner.map_response(move |mut answer: Response| {
@@ -179,7 +179,8 @@ pub fn endpoint_headers(inner: impl Inner, settings: &Settings) -> impl Inner {
     })
 }
 
-/// Counts what the client has yet to read. What has been written must be answered, whatever waits.
+/// Charges responses to the client's budget. Only GET responses can be rejected, because a write
+/// has already taken effect.
 pub fn unread_limited(mut inner: impl Inner) -> impl Inner {
     service_fn(move |request: Request| {
         let origin = Origin::of(request.extensions()).clone();
@@ -200,7 +201,7 @@ pub fn unread_limited(mut inner: impl Inner) -> impl Inner {
     })
 }
 
-/// The client reads gzip: the coding or `*` is listed and not weighted 0.
+/// Returns whether `Accept-Encoding` lists `gzip` or `*` with a nonzero weight.
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok()).any(|value| {
         value.split(',').any(|coding| {
@@ -211,7 +212,7 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Compresses what the shared encodings have not compressed already, for those who read it.
+/// Compresses responses for clients that accept gzip, unless a shared encoding already did.
 pub fn compressed(mut inner: impl Inner) -> impl Inner {
     service_fn(move |request: Request| {
         let gzip = accepts_gzip(request.headers());

@@ -1,8 +1,9 @@
-//! The HTTP API: one file per endpoint group, query options, encoding, error-to-status mapping.
+//! The Consul-compatible HTTP API, with one module per endpoint group.
 //!
-//! `listen` accepts connections. `api` is the way of a request: layers, the table in `routes` as a router, more layers,
-//! and `dispatch`, where the handler of an endpoint group gets a [`call::Call`] and gives an [`answer::Answer`]. Reads are
-//! evaluated and encoded by the server room, so that equal reads share both. This room knows nothing of the state or of raft.
+//! `listen` accepts connections, and `api` builds the middleware stack around the router from
+//! [`routes`]. `dispatch` passes each handler a [`call::Call`] and gets an
+//! [`response::ApiResponse`] back. Reads are evaluated and encoded by the server crate, so
+//! identical reads share that work. This crate does not depend on the state store or Raft.
 
 pub mod answer;
 pub mod call;
@@ -73,32 +74,32 @@ pub const DOOR: Frontend = Frontend { name: "HTTP", open: serve };
 /// Binds the listeners of `addresses.http` and serves them until `stop` becomes true.
 ///
 /// # Errors
-/// `listen tcp 127.0.0.1:8500: bind: address already in use` and the like.
+/// Returns an error such as `listen tcp 127.0.0.1:8500: bind: address already in use`.
 pub fn serve(agent: Agent, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<JoinHandle<()>>> {
     Box::pin(listen::serve(agent, stop))
 }
 
-/// What of the configuration every request needs, in the form in which it needs it.
+/// The configuration that request handling needs, preprocessed at startup.
 pub struct Settings {
     /// JSON is always indented.
     pub dev: bool,
-    /// Own datacenter.
+    /// The local datacenter.
     pub datacenter: String,
-    /// Own node.
+    /// The local node name.
     pub node_name: String,
-    /// Tokens matter.
+    /// Whether ACLs are enabled.
     pub acl_enabled: bool,
-    /// `allow` or `deny`.
+    /// The default ACL policy, `allow` or `deny`.
     pub default_policy: HeaderValue,
-    /// Headers of every answer.
+    /// Headers added to every response.
     pub response_headers: HeaderMap,
-    /// Path prefixes that answer 403.
+    /// Path prefixes that are rejected with 403.
     pub block_endpoints: Vec<String>,
     /// Networks that may write; empty allows all.
     pub allow_write_http_from: Vec<Cidr>,
-    /// Answers say that addresses are translated.
+    /// Whether to translate the addresses of other datacenters to their WAN form.
     pub translate_wan_addrs: bool,
-    /// Unprintable characters in paths are refused.
+    /// Whether to reject paths with unprintable characters.
     pub refuse_unprintable: bool,
     /// The web UI; none when it is off.
     pub(crate) ui: Option<pages::Ui>,
@@ -109,7 +110,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The settings of a configuration. Header names or values that HTTP does not allow are left out.
+    /// Extracts the settings from a configuration, dropping invalid header names and values.
     pub fn new(config: &RuntimeConfig) -> Settings {
         let headers = config.http_config.response_headers.iter().filter_map(|(name, value)| {
             let name = HeaderName::from_bytes(name.as_bytes()).ok()?;

@@ -1,5 +1,5 @@
-//! Listeners and connections: TCP, TLS and unix sockets, HTTP/1.1 and HTTP/2, the limit of connections per client, timeouts
-//! of slow clients, graceful stop (`spec/http-api.md` 1.1, 1.16).
+//! Accepts connections over TCP, TLS and Unix sockets for HTTP/1.1 and HTTP/2, with per-client
+//! connection limits, slow-client timeouts and graceful shutdown (`spec/http-api.md` 1.1, 1.16).
 
 use super::clients::{Client, Clients, ConnectionSlot, Origin};
 use super::connection::{Phase, Protocols, serve as serve_connection};
@@ -25,32 +25,32 @@ use tribune_telemetry::metrics::Counter;
 use tribune_tls::text::{error_text, tls_error};
 use tribune_types::Result as Outcome;
 
-/// Header limit while `max_header_bytes` is 0.
+/// The header size limit if `max_header_bytes` is 0.
 const DEFAULT_HEADER_BYTES: u32 = 1 << 20;
 
-/// The least that a connection buffers.
+/// Lower bound for the header size limit, which is also the read buffer limit.
 const LEAST_HEADER_BYTES: u32 = 8 << 10;
 
-/// Streams of one HTTP/2 connection.
+/// Maximum concurrent streams per HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
 
-/// Silence of an HTTP/2 client with requests under way before it is asked whether it is there, and the time for its answer.
+/// HTTP/2 keepalive: the idle time before a PING, and the time allowed for its ack.
 const PING_AFTER: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// After a stop, requests that still run may finish within this time.
+/// How long in-flight requests may drain at shutdown.
 const GRACE: Duration = Duration::from_secs(1);
 
-const NO_CERTIFICATE: &str = "HTTPS has no certificate (tls.https.cert_file, tls.https.key_file) and refuses every \
-    connection until a reload brings one";
+const NO_CERTIFICATE: &str = "HTTPS has no certificate (tls.https.cert_file, tls.https.key_file) and rejects every \
+    connection until one is loaded by a reload";
 
-/// What a client with too many connections reads before the connection is closed.
+/// The raw response sent to a client with too many connections before closing.
 const TOO_MANY: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
     Your IP is issuing too many concurrent connections, please rate limit your calls\n";
 
 static REFUSED: Counter = Counter::new("http.tls.refused");
 
-/// What all connections share.
+/// State shared by all connections.
 struct ConnectionContext {
     agent: Agent,
     settings: Arc<Settings>,
@@ -60,7 +60,7 @@ struct ConnectionContext {
     clients: Clients,
 }
 
-/// A listener and what is spoken on it.
+/// A listening socket and whether it serves TLS.
 struct Listener {
     socket: Socket,
     tls: bool,
@@ -91,7 +91,7 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
     }
     drop((alive, phases));
     Ok(tokio::spawn(async move {
-        // A stop channel without a sender is a stop as well.
+        // A closed channel also means stop.
         let _ = stop.wait_for(|stop| *stop).await;
         phase.send_replace(Phase::Closing);
         if tokio::time::timeout(GRACE, finished.recv()).await.is_err() {
@@ -104,7 +104,7 @@ pub async fn serve(agent: Agent, mut stop: watch::Receiver<bool>) -> Outcome<Joi
 fn protocols(max_header_bytes: u32) -> Protocols {
     let limit = if max_header_bytes == 0 { DEFAULT_HEADER_BYTES } else { max_header_bytes };
     let limit = limit.max(LEAST_HEADER_BYTES);
-    // the times of a connection are kept beneath it, see `connection_times`
+    // hyper's header timeout is off because the stream enforces its own. See the `timeouts` module.
     let mut http1 = http1::Builder::new();
     http1.timer(TokioTimer::new()).header_read_timeout(None).title_case_headers(true).max_buf_size(limit as usize);
     let mut http2 = http2::Builder::new(TokioExecutor::new());
@@ -156,14 +156,15 @@ async fn tcp(
     let Some(slot) = ConnectionSlot::take(&context.clients, client.ip(), limit) else {
         limits::HTTP_CONNECTIONS.exceeded();
         if tls {
-            // saying so would cost the handshake that the limit is to save
+            // Sending a 429 would cost the TLS handshake that the limit is meant to save.
             return;
         }
         let requests = Arc::new(Requests::default());
         requests.leave_unread();
         let short = ConnectionTimes { idle: GRACE, last: GRACE, ..ConnectionTimes::default() };
         let mut stream = Watched::new(stream, short, requests);
-        // many clients take an answer that comes before they have asked for a broken connection, and do not show it
+        // Wait for the request: many clients treat an earlier response as a broken connection and
+        // hide it.
         let _ = stream.read(&mut [0; 1]).await;
         let _ = stream.write_all(TOO_MANY.as_bytes()).await;
         let _ = stream.shutdown().await;
@@ -171,14 +172,14 @@ async fn tcp(
     };
     let client = Some((client, slot.client.clone()));
     match tls {
-        // in a box, because a connection without TLS shall not have room for it
+        // Boxed so that TLS state does not enlarge the future of plaintext connections.
         true => Box::pin(secured(&context, stream, client, phase)).await,
         false => connection(&context, stream, client, phase).await,
     }
 }
 
-/// Shakes hands with the certificate in force, then serves as without TLS. A client that is too slow, that shows no
-/// certificate where one is demanded or that speaks no TLS is dropped.
+/// Performs the TLS handshake with the current certificate, then serves the connection. Drops
+/// clients that are too slow, do not speak TLS, or lack the certificate that mTLS requires.
 async fn secured<S>(
     context: &Arc<ConnectionContext>,
     stream: S,
@@ -209,7 +210,7 @@ async fn secured<S>(
     REFUSED.add(1);
 }
 
-/// Serves a connection. Everything that it needs while it lasts is in the one box.
+/// Serves a connection. All of its state lives in a single allocation.
 fn connection<S>(
     context: &Arc<ConnectionContext>,
     stream: S,
@@ -232,7 +233,7 @@ where
     };
     let api = api::of_connection(context.api.clone(), &Arc::new(origin), &requests);
     serve_connection(&context.protocols, stream, api, phase).map(|ended| {
-        // all other ends are the client's affair
+        // Other errors are caused by the client and need no action.
         if ended.is_err_and(|error| error.is_parse_too_large()) {
             limits::HTTP_HEADERS.exceeded();
         }

@@ -1,4 +1,5 @@
-//! `/v1/internal/ui/metrics-proxy`: what the web UI asks the store of metrics (`spec/http-api.md` 3.15, `docs/ui.md`).
+//! `/v1/internal/ui/metrics-proxy`, which proxies the web UI's queries to the metrics provider
+//! (`spec/http-api.md` 3.15, `docs/ui.md`).
 
 use super::answer::Answer;
 use super::call::Call;
@@ -18,20 +19,20 @@ routes! {
     "/v1/internal/ui/metrics-proxy/" "GET" forward, VERBATIM;
 }
 
-/// The provider that needs no script.
+/// The built-in provider, which needs no script files.
 const PROMETHEUS: &str = "prometheus";
 
-/// Paths of Prometheus that answer queries.
+/// The Prometheus query endpoints, allowed by default.
 const QUERIES: [&str; 2] = ["/api/v1/query", "/api/v1/query_range"];
 
-/// Requests to the store at the same time, and how long others wait for their turn.
+/// Limits concurrent requests to the provider. Others wait for a permit until the timeout.
 static TURNS: Semaphore = Semaphore::const_new(16);
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What stands in a path as it is.
+/// Characters to percent-encode in a path.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// What the page has to know to show metrics; null when there is nothing that it could ask.
+/// Returns the UI's metrics settings, or null if no usable provider is configured.
 pub fn settings(ui: &UiConfig) -> Value {
     let has_proxy = !ui.metrics_proxy.base_url.is_empty();
     let is_known = if ui.metrics_provider == PROMETHEUS { has_proxy } else { !ui.metrics_provider_files.is_empty() };
@@ -42,13 +43,13 @@ pub fn settings(ui: &UiConfig) -> Value {
     json!({ "Provider": ui.metrics_provider, "Proxy": has_proxy, "Options": options })
 }
 
-/// The path without empty parts; none when it leads out of where it begins.
+/// Normalizes a path, or returns `None` if it contains `..`.
 fn clean(path: &str) -> Option<String> {
     let parts = path.split('/').filter(|part| !matches!(*part, "" | "."));
     parts.map(|part| (part != "..").then(|| format!("/{part}"))).collect()
 }
 
-/// The configuration opens this path, which may be written with that of the base before it.
+/// Returns whether the allowlist permits a path. Entries may include the base URL's path.
 fn is_open(ui: &UiConfig, path: &str) -> bool {
     let proxy = &ui.metrics_proxy;
     if proxy.path_allowlist.is_empty() {
@@ -62,7 +63,7 @@ fn is_open(ui: &UiConfig, path: &str) -> bool {
     })
 }
 
-/// The address in the store. What the parameters say to the agent is not repeated there.
+/// Builds the provider URL, dropping the parameters that are meant for the agent.
 fn target(base: &str, path: &str, query: Option<&str>) -> String {
     let path = utf8_percent_encode(path, PATH);
     let is_ours = |pair: &&str| matches!(pair.split('=').next(), Some("token" | "dc" | "ns" | "partition"));
@@ -93,20 +94,20 @@ async fn forward(call: &mut Call<'_>) -> Result<Answer> {
     };
     let url = target(&proxy.base_url, &path, call.parts.uri.query());
     let (status, body) = match fetch::get(&url, &proxy.add_headers).await {
-        Ok((status @ 300..400, _)) => return Err(unusable(&format!("it answers with status {status}"))),
+        Ok((status @ 300..400, _)) => return Err(unusable(&format!("provider responded with status {status}"))),
         Ok(answer) => answer,
         Err(reason) => return Err(unusable(&reason)),
     };
-    // whatever it is, no browser takes it for a page of the agent
+    // Keep browsers from treating the body as a page of the agent's origin.
     call.headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     Ok(Answer { status, ..Answer::encoded(body.into()) })
 }
 
-/// The reason may name secrets of the configuration, so the log alone has it.
+/// Logs the reason and returns a generic 502, because the reason may contain configured secrets.
 fn unusable(reason: &str) -> Error {
-    tracing::warn!(target: "agent.http", %reason, "Metrics cannot be fetched");
-    Error::with_status(502, "ui_config.metrics_proxy.base_url gives no usable answer; the agent's log says why")
+    tracing::warn!(target: "agent.http", %reason, "failed to fetch metrics from the provider");
+    Error::with_status(502, "failed to fetch metrics from ui_config.metrics_proxy.base_url; see the agent's log")
 }
 
 #[cfg(test)]

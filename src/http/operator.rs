@@ -183,7 +183,7 @@ async fn usage(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&report)
 }
 
-/// Adds the figures of all other datacenters that answer.
+/// Adds the usage of all other datacenters that respond.
 async fn add_other_datacenters(call: &Call<'_>, request: &DcRequest, report: &mut UsageReport) -> Result<()> {
     let datacenters = call.agent.call::<CatalogListDatacenters>(DcRequest::default()).await?;
     let others = datacenters.into_iter().filter(|datacenter| !report.usage.contains_key(datacenter));

@@ -1,8 +1,9 @@
-//! Pages of other websites, who can make a browser send plain requests to any agent that it reaches (`docs/security.md`).
+//! CSRF protection: any website can make a browser send simple requests to an agent that the
+//! browser can reach (`docs/security.md`).
 //!
-//! Whatever is more than a form could send, browsers ask about first, and then `http_config.response_headers` decide. What is left are
-//! the requests that they send without a question: those are told here by what a browser says about them. Programs say nothing of the
-//! kind and are not touched.
+//! Browsers send a CORS preflight for anything beyond what a form could send, and
+//! `http_config.response_headers` then decide. The remaining cross-site requests are detected here
+//! by their `Sec-Fetch-Site` and `Origin` headers. Other clients send neither and are not affected.
 
 use super::answer::Answer;
 use super::call::TOKEN;
@@ -17,8 +18,8 @@ use tower::service_fn;
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
-/// Answers 403 to pages of other websites that would change something, unless `welcome`, the `Access-Control-Allow-Origin` of
-/// the configuration, lets them in.
+/// Rejects state-changing cross-site requests with 403, unless they match `allowed_origin`, the
+/// configured `Access-Control-Allow-Origin`.
 pub fn refused(mut inner: impl Inner, route: &'static Route, welcome: Option<HeaderValue>) -> impl Inner {
     service_fn(move |request: Request| {
         let changes = request.method() == Method::POST || (request.method() == Method::GET && route.has(routes::MAKES));
@@ -28,7 +29,7 @@ pub fn refused(mut inner: impl Inner, route: &'static Route, welcome: Option<Hea
         }
         let origin = request.headers().get(header::ORIGIN).map(|origin| String::from_utf8_lossy(origin.as_bytes()));
         let text = format!(
-            "Refused: a page of another website ({}) has sent this request. Pages that may do so are named by \
+            "Rejected a cross-site request from another website ({}). Allowed origins are set with \
              Access-Control-Allow-Origin in http_config.response_headers",
             origin.as_deref().unwrap_or("unknown")
         );
@@ -36,16 +37,16 @@ pub fn refused(mut inner: impl Inner, route: &'static Route, welcome: Option<Hea
     })
 }
 
-/// A browser sends this for a page that is neither the agent's nor `welcome`, and has not asked before. `host` is the one of
-/// HTTP/2, which has no header for it.
+/// Returns whether a request is cross-site, not from `allowed_origin`, and sent without a
+/// preflight. `host` is the HTTP/2 authority, which replaces the `Host` header.
 fn is_foreign(headers: &HeaderMap, host: Option<&str>, welcome: Option<&HeaderValue>) -> bool {
     let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let origin = headers.get(header::ORIGIN);
     let elsewhere = match text(&FETCH_SITE) {
         Some(site) => !matches!(site, "same-origin" | "none"),
-        // older browsers, and all where the agent has neither TLS nor a loopback address
+        // Older browsers lack the header, and all omit it without TLS or a loopback address.
         None => origin.is_some_and(|origin| {
-            // a proxy in front may ask under another name, and says which one it was asked for
+            // A reverse proxy may rewrite `Host` and pass the original in `X-Forwarded-Host`.
             let hosts = [host, text(&header::HOST), text(&FORWARDED_HOST)];
             !hosts.into_iter().flatten().any(|host| is_of(origin, host))
         }),
@@ -54,7 +55,7 @@ fn is_foreign(headers: &HeaderMap, host: Option<&str>, welcome: Option<&HeaderVa
     elsewhere && !is_welcome && !is_asked_about(headers)
 }
 
-/// The page comes from this host. Its port may be left out where it is the usual one.
+/// Returns whether an origin matches a host, ignoring the scheme's default port.
 fn is_of(origin: &HeaderValue, host: &str) -> bool {
     let Some((scheme, of_page)) = origin.to_str().ok().and_then(|origin| origin.split_once("://")) else {
         return false;
@@ -63,8 +64,8 @@ fn is_of(origin: &HeaderValue, host: &str) -> bool {
     host.strip_suffix(usual).unwrap_or(host).eq_ignore_ascii_case(of_page)
 }
 
-/// The request has what a browser lets a page of another website send only after it has asked the agent. Passwords of `Basic` are no
-/// such thing: it adds those that it knows.
+/// Returns whether the request has a header that forces a CORS preflight. Basic credentials do not
+/// count, because browsers add cached ones automatically.
 fn is_asked_about(headers: &HeaderMap) -> bool {
     let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let is_bearer = authorization
@@ -90,18 +91,18 @@ mod tests {
 
     #[test]
     fn pages_of_other_websites_are_told_from_own_ones_and_from_programs() {
-        // Headers, whether they come from elsewhere; the host asked is 127.0.0.1:8500 unless they say another.
+        // Headers, and whether they are cross-site. The default host is 127.0.0.1:8500.
         let cases: &[(&[(&str, &str)], bool)] = &[
-            // programs
+            // Non-browser clients.
             (&[], false),
             (&[("content-type", "application/x-www-form-urlencoded")], false),
-            // what newer browsers say
+            // Browsers that send `Sec-Fetch-Site`.
             (&[("sec-fetch-site", "cross-site"), ("origin", "https://evil.example")], true),
             (&[("sec-fetch-site", "same-site"), ("origin", "http://127.0.0.1:3000")], true),
             (&[("sec-fetch-site", "cross-site")], true),
             (&[("sec-fetch-site", "same-origin"), ("origin", "https://ui.example")], false),
             (&[("sec-fetch-site", "none")], false),
-            // what others say
+            // Browsers that send only `Origin`.
             (&[("origin", "http://127.0.0.1:8500")], false),
             (&[("origin", "http://127.0.0.1:85")], true),
             (&[("origin", "https://evil.example")], true),
@@ -113,7 +114,7 @@ mod tests {
             (&[("origin", "https://ui.example"), ("x-forwarded-host", "ui.example")], false),
             (&[("origin", "https://evil.example"), ("x-forwarded-host", "ui.example")], true),
             (&[("origin", "http://ui.example"), ("content-type", "application/json")], false),
-            // what browsers ask about before, and what they do not
+            // Requests with and without a preflight.
             (&[("sec-fetch-site", "cross-site"), ("content-type", "application/json; charset=utf-8")], false),
             (&[("sec-fetch-site", "cross-site"), ("x-consul-token", "")], false),
             (&[("sec-fetch-site", "cross-site"), ("authorization", "Bearer x")], false),
@@ -128,7 +129,7 @@ mod tests {
             (&[("sec-fetch-site", "cross-site"), ("content-type", "application/csp-report")], true),
             (&[("sec-fetch-site", "cross-site"), ("content-type", "text/ping")], true),
             (&[("sec-fetch-site", "cross-site"), ("content-type", "Application/JSON\t;a=b")], false),
-            // those whom the configuration lets in
+            // The configured allowed origin.
             (&[("sec-fetch-site", "cross-site"), ("origin", "https://wiki.example")], false),
             (&[("origin", "https://wiki.example")], false),
         ];

@@ -1,4 +1,4 @@
-//! Paths that are not the API: the index, the web UI, robots, everything unknown.
+//! Serves paths outside the API: the index, the web UI, `robots.txt` and 404s.
 
 use super::answer::{Answer, Payload, TEXT};
 use super::clients::Origin;
@@ -24,16 +24,16 @@ use tribune_ui::{File, Files};
 
 const NO_PAGE: &str = "404 page not found: there is neither such a file nor an index.html in ui_config.dir\n";
 
-/// Where the web UI is.
+/// The web UI's mount path and files.
 pub struct Ui {
-    /// Its path, with slashes at both ends.
+    /// The mount path, with slashes at both ends.
     path: String,
-    /// Its files.
+    /// The embedded files or a directory.
     files: Files,
 }
 
 impl Ui {
-    /// That of a configuration; none when it is off.
+    /// Returns the configured UI, or `None` if it is disabled.
     pub fn new(config: &RuntimeConfig) -> Option<Ui> {
         let files = match config.ui_config.dir.as_str() {
             "" if config.ui_config.enabled => Files::Embedded,
@@ -47,25 +47,27 @@ impl Ui {
         Some(Ui { path: path.to_owned(), files })
     }
 
-    /// What lies above the UI, with a slash at the end. The API is there too: `/a/v1/` for `/a/ui/`.
+    /// Returns the UI's parent path with a trailing slash. The API is also served there: `/a/v1/`
+    /// for `/a/ui/`.
     fn parent(&self) -> &str {
         let inner = self.path.trim_end_matches('/');
         &self.path[..inner.rfind('/').map_or(1, |at| at + 1)]
     }
 
-    /// The part of a raw path below the UI. Keys stand there as they are written, so it is not to be cleaned.
+    /// Returns the part of a raw path below the UI. It must not be normalized, since it can contain
+    /// KV keys verbatim.
     pub fn place<'a>(&self, raw: &'a str) -> Option<&'a str> {
         let place = raw.strip_prefix(self.path.as_str())?;
         (self.path != "/" || !(place.starts_with("v1/") || place == "robots.txt")).then_some(place)
     }
 
-    /// How much of a raw path leads to the API beside the UI: 2 of `/a/v1/kv/`.
+    /// Returns the length of the prefix before the API next to the UI, such as 2 for `/a/v1/kv/`.
     pub fn api_prefix(&self, raw: &str) -> usize {
         let parent = self.parent();
         if raw.strip_prefix(parent).is_some_and(|rest| rest.starts_with("v1/")) { parent.len() - 1 } else { 0 }
     }
 
-    /// What the page has to know before it can ask. Anybody may read it.
+    /// Returns the settings embedded in the UI page. They are public.
     fn settings(&self, config: &RuntimeConfig) -> Value {
         json!({
             "Version": version::OWN,
@@ -80,7 +82,7 @@ impl Ui {
     }
 }
 
-/// Answers what is below the UI itself, and lets the API beside it be asked as if it were at the root.
+/// Middleware that serves the UI, and routes the API next to it as if it were at the root.
 pub fn served(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl Answers<Body, Body> {
     service_fn(move |mut request: Request| {
         let path = request.uri().path();
@@ -102,13 +104,13 @@ pub fn served(mut inner: impl Answers<Body, Body>, origin: Arc<Origin>) -> impl 
     })
 }
 
-/// An address without the first bytes of its path.
+/// Removes the first `prefix` bytes from a URI's path.
 fn without(uri: &Uri, prefix: usize) -> Uri {
     let rest = uri.path_and_query().map(|whole| &whole.as_str()[prefix..]);
     rest.and_then(|rest| PathAndQuery::try_from(rest).ok()).map_or_else(|| uri.clone(), Uri::from)
 }
 
-/// An answer that leads elsewhere leads to the same place below `above`.
+/// Adds the stripped prefix back to an absolute `Location` header.
 fn led_below(above: &str, mut answer: hyper::Response<Body>) -> hyper::Response<Body> {
     let location = answer.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
     let moved = location.filter(|target| target.starts_with('/')).map(|target| format!("{above}{target}"));
@@ -118,7 +120,7 @@ fn led_below(above: &str, mut answer: hyper::Response<Body>) -> hyper::Response<
     answer
 }
 
-/// Answers with a file of the UI, or with the page.
+/// Responds with a UI file or the index page.
 async fn page(origin: Arc<Origin>, request: Request) -> Result<hyper::Response<Body>, Infallible> {
     let (parts, _) = request.into_parts();
     let answer = match &origin.settings.ui {
@@ -135,7 +137,7 @@ impl Ui {
             let text = format!("method {} not allowed", parts.method);
             return finish(Answer::text(StatusCode::METHOD_NOT_ALLOWED, text), headers);
         }
-        // the page as it stands would not know where it is
+        // `index.html` must be rendered with its location and settings, never served as is.
         let place = self.place(parts.uri.path()).filter(|place| *place != "index.html").unwrap_or_default();
         let config = origin.agent.config();
         let scripts = &config.ui_config.metrics_provider_files;
@@ -159,7 +161,7 @@ impl Ui {
             }
             _ => file.body,
         };
-        // what is in the binary takes no memory, however slowly it is read
+        // Embedded files use no heap memory, however slowly the client reads.
         let is_embedded = self.files == Files::Embedded && !is_configured;
         let body = if is_embedded { Ok(body) } else { origin.client.unread.count(body, true) };
         match body {
@@ -172,7 +174,7 @@ impl Ui {
     }
 }
 
-/// The headers of a file. Those that the configuration sets for all answers take their place.
+/// Returns the headers for a UI file. Configured response headers take precedence.
 fn headers(settings: &Settings, file: &File) -> HeaderMap {
     let own = tribune_ui::HEADERS
         .into_iter()
@@ -185,13 +187,13 @@ fn headers(settings: &Settings, file: &File) -> HeaderMap {
     headers
 }
 
-/// The browser has this version already.
+/// Returns whether `If-None-Match` contains this ETag.
 fn has(headers: &HeaderMap, etag: &str) -> bool {
     let known = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
     known.flat_map(|tags| tags.split(',')).any(|tag| tag.trim() == etag)
 }
 
-/// Answers a decoded path that leads to no endpoint and not into the UI.
+/// Responds to a decoded path that matches neither an endpoint nor the UI.
 pub fn answer(settings: &Settings, parts: &Parts, path: &str) -> Response {
     let text = |text: &'static str| Answer {
         status: StatusCode::OK,
@@ -200,7 +202,7 @@ pub fn answer(settings: &Settings, parts: &Parts, path: &str) -> Response {
         gzipped: false,
     };
     let answer = match (path, &settings.ui) {
-        // relative, so that it leads to the right place behind a proxy that adds a path
+        // Relative, so that it works behind a reverse proxy that adds a path prefix.
         ("/", Some(ui)) => return redirect(parts, &ui.path[1..]),
         ("/", None) => text(tribune_ui::DISABLED),
         ("/robots.txt", Some(_)) => text(tribune_ui::ROBOTS),

@@ -1,4 +1,4 @@
-//! The query string: decoding, presence flags, options of reads (`spec/http-api.md` 1.7 to 1.14).
+//! Query string parsing: decoding, flags and query options (`spec/http-api.md` 1.7 to 1.14).
 
 use percent_encoding::percent_decode_str;
 use smallvec::SmallVec;
@@ -6,11 +6,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use tribune_types::{Error, GoDuration, QueryOptions, Result};
 
-/// The parameters of a request in their order.
+/// The query parameters of a request, in order.
 #[derive(Debug, Default)]
 pub struct Params<'a>(SmallVec<[(Cow<'a, str>, Cow<'a, str>); 4]>);
 
-/// A `%` is followed by two hex digits everywhere.
+/// Returns whether every `%` is followed by two hex digits.
 pub fn escapes_are_valid(text: &str) -> bool {
     let bytes = text.as_bytes();
     let digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_hexdigit);
@@ -40,32 +40,32 @@ impl<'a> Params<'a> {
         Some(Params(pairs.collect()))
     }
 
-    /// The first value of a parameter; `None` when it is absent.
+    /// Returns the first value of a parameter, if present.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| &**value)
     }
 
-    /// The first value, empty when absent.
+    /// Returns the first value of a parameter, or an empty string.
     pub fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or("")
     }
 
-    /// The parameter is there, whatever its value.
+    /// Returns whether a parameter is present, with or without a value.
     pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
 
-    /// All parameters.
+    /// Returns all names and values.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
-    /// All values of a parameter.
+    /// Returns all values of a parameter.
     pub fn all<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| &**value)
     }
 
-    /// The parameters as Go encodes them again: sorted by name.
+    /// Encodes the parameters as Go does, sorted by name.
     pub fn encode(&self) -> String {
         let mut pairs: Vec<_> = self.0.iter().collect();
         pairs.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -76,7 +76,7 @@ impl<'a> Params<'a> {
         encoded.join("&")
     }
 
-    /// Target datacenter; empty for the agent's own.
+    /// Returns the target datacenter, or an empty string if none is given.
     pub fn datacenter(&self) -> &str {
         match self.text("datacenter") {
             "" => self.text("dc"),
@@ -84,7 +84,7 @@ impl<'a> Params<'a> {
         }
     }
 
-    /// `?node-meta=k:v`, repeated.
+    /// Parses all `?node-meta=k:v` parameters.
     pub fn node_meta(&self) -> BTreeMap<String, String> {
         let pair = |text: &str| {
             let (key, value) = text.split_once(':').unwrap_or((text, ""));
@@ -93,10 +93,10 @@ impl<'a> Params<'a> {
         self.all("node-meta").map(pair).collect()
     }
 
-    /// Options of a read: consistency, then blocking.
+    /// Parses the consistency mode and the blocking query options.
     ///
     /// # Errors
-    /// 400 with the texts of sections 1.8 and 1.10.
+    /// Returns 400 with the messages in `spec/http-api.md` 1.8 and 1.10.
     pub fn options(&self, discovery_max_stale: GoDuration) -> Result<QueryOptions> {
         let mut options = QueryOptions {
             allow_stale: self.has("stale"),
@@ -139,10 +139,10 @@ impl<'a> Params<'a> {
     }
 }
 
-/// `max-age`, `must-revalidate` and `stale-if-error` of a `Cache-Control` header.
+/// Parses `max-age`, `must-revalidate` and `stale-if-error` from a `Cache-Control` header.
 ///
 /// # Errors
-/// 400 when a number of seconds is none.
+/// Returns 400 if a number of seconds is invalid.
 pub fn cache_control(header: &str) -> Result<(GoDuration, bool, GoDuration)> {
     let seconds = |text: &str| -> Result<GoDuration> {
         let seconds: i64 = text.parse().map_err(|_| Error::bad_request("Invalid Cache-Control header."))?;
@@ -163,13 +163,13 @@ pub fn cache_control(header: &str) -> Result<(GoDuration, bool, GoDuration)> {
     Ok((max_age, must_revalidate, stale_if_error))
 }
 
-/// What Go escapes in a query component, with the space, which becomes `+`.
+/// The characters that Go escapes in a query component. A space becomes `+` afterwards.
 const QUERY_ESCAPES: &percent_encoding::AsciiSet =
     &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 use super::decode::shape::go_quote;
 
-/// Go's `strconv.ParseBool`.
+/// Parses a boolean like Go's `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
@@ -178,10 +178,10 @@ pub fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Go's `strconv.ParseUint` in base 10.
+/// Parses a decimal number like Go's `strconv.ParseUint`.
 ///
 /// # Errors
-/// Its text, without a status.
+/// Returns Go's error message, without an HTTP status.
 pub fn parse_uint(text: &str) -> Result<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let reason = if digits { "value out of range" } else { "invalid syntax" };

@@ -1,4 +1,4 @@
-//! `/v1/peering`, `/v1/peerings`: clusters that this one exchanges services with (`spec/mesh.md` 16.1).
+//! `/v1/peering` and `/v1/peerings`: cluster peering (`spec/mesh.md` 16.1).
 
 use super::answer::Answer;
 use super::call::{Call, noted};
@@ -33,7 +33,7 @@ encodings! {
     PROXIES: IndexedMeshPeers, reply => &reply.peers;
 }
 
-/// A peering as the API shows it.
+/// The API representation of a peering.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct PeeringView<'a> {
@@ -131,7 +131,7 @@ async fn establish(call: &mut Call<'_>) -> Result<Answer> {
     }
     let request = EstablishRequest { datacenter: call.datacenter(), token: call.token(), ..request };
     call.agent.call::<PeeringEstablish>(request).await.map_err(|error| match error.first_words() {
-        // a leader tells its text alone
+        // Errors from the leader carry only a message, so match on that.
         text if text.starts_with(REFUSED_TOKEN) => Error::with_status(403, text),
         _ => error,
     })?;
@@ -140,7 +140,7 @@ async fn establish(call: &mut Call<'_>) -> Result<Answer> {
 
 fn query(call: &Call<'_>, name: &str) -> PeeringQuery {
     let mut query = call.read_options();
-    // the leader alone knows how the connections are
+    // Only the leader knows the state of the peering streams.
     query.allow_stale = false;
     PeeringQuery { datacenter: call.datacenter(), name: name.to_owned(), query }
 }
@@ -165,11 +165,12 @@ async fn peerings(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// What proxies have to know of other clusters: whose callers they let in, and who vouches for those. The reference has no such endpoint.
+/// Returns the peers that proxies accept traffic from, and their trust roots. Consul has no such
+/// endpoint.
 async fn for_proxies(call: &mut Call<'_>) -> Result<Answer> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     match call.read::<InternalMeshPeers>(request, &PROXIES).await {
-        // servers of another make keep it to themselves
+        // Consul servers do not have this RPC.
         Err(error) if error.is(ErrorKind::UnknownMethod) => call.json(&[(); 0]),
         answer => answer,
     }

@@ -37,12 +37,12 @@ async fn queries(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// One query: what is done with it is told by the end of the path and the method.
+/// Dispatches a request about one prepared query by path suffix and method.
 async fn query(call: &mut Call<'_>) -> Result<Answer> {
     const SPECIFIC: &str = "GET,PUT,DELETE";
     let (name, ending) = match call.rest.rsplit_once('/') {
         Some((name, ending @ ("execute" | "explain"))) => (name, ending),
-        // The path was cleaned of an empty name.
+        // Path normalization removed an empty name.
         None if matches!(call.rest, "execute" | "explain") => ("", call.rest),
         _ => (call.rest, ""),
     };
@@ -75,7 +75,7 @@ async fn query(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-/// The new definition of a stored query; without a body it is an empty one.
+/// Decodes the new definition of a stored query. An empty body yields an empty definition.
 async fn replacement(call: &mut Call<'_>) -> Result<PreparedQuery> {
     let id = call.rest.to_owned();
     if call.content_length() == Some(0) {
@@ -89,7 +89,7 @@ async fn apply(call: &Call<'_>, op: PreparedQueryOp, query: PreparedQuery) -> Re
     call.agent.call::<PreparedQueryApply>(request).await
 }
 
-/// An unknown query is 404 and shows no metadata; other failures show that there is none.
+/// Maps an unknown query to 404 without query metadata. Other errors get zeroed metadata.
 fn failed(call: &mut Call<'_>, error: Error) -> Error {
     if error.is(ErrorKind::NotFound) {
         call.clear_meta();
@@ -112,7 +112,7 @@ async fn get(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-/// The request to run or explain a query.
+/// Builds the request to execute or explain a query.
 fn execution(call: &mut Call<'_>, name: &str) -> Result<PreparedQueryExecuteRequest> {
     let mut options = call.params.options(Default::default())?;
     call.cache_options(&mut options)?;
@@ -132,7 +132,7 @@ fn execution(call: &mut Call<'_>, name: &str) -> Result<PreparedQueryExecuteRequ
     })
 }
 
-/// Address of the client: as a proxy in front tells it, or of the connection.
+/// Returns the client IP from `X-Forwarded-For`, or else from the connection.
 fn client_ip(call: &Call<'_>) -> String {
     let forwarded = call.parts.headers.get("x-forwarded-for").and_then(|value| value.to_str().ok());
     let first = forwarded.and_then(|list| list.split(',').next()?.trim().parse::<IpAddr>().ok());
@@ -140,7 +140,7 @@ fn client_ip(call: &Call<'_>) -> String {
     first.or_else(connected).map(|ip| ip.to_canonical().to_string()).unwrap_or_default()
 }
 
-/// The metadata as these answers carry it in their bodies.
+/// Returns the query metadata as it appears in the response body.
 fn shown_meta(meta: &QueryMeta, call: &Call<'_>) -> QueryMeta {
     let level = match (call.options.allow_stale, call.options.require_consistent) {
         (true, _) => "stale",
@@ -197,7 +197,7 @@ async fn explain(call: &mut Call<'_>, name: &str) -> Result<Answer> {
     call.json(&reply)
 }
 
-/// Go's `strconv.Atoi`.
+/// Parses an integer like Go's `strconv.Atoi`.
 fn parse_int(text: &str) -> Result<i64, String> {
     let refuse = |reason: &str| format!("strconv.Atoi: parsing {}: {reason}", go_quote(text));
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);

@@ -1,4 +1,4 @@
-//! The table of endpoints and how a path finds its row (`spec/http-api.md` 0, 1.1).
+//! The route table, route flags and path normalization (`spec/http-api.md` 0, 1.1).
 
 use super::answer::Answer;
 use super::call::Call;
@@ -22,80 +22,82 @@ use tribune_telemetry::metrics::LabelledSample;
 use tribune_types::Result;
 use tribune_types::validate::has_unprintable;
 
-/// Answers one request.
+/// An endpoint's handler.
 pub type Handler = for<'a, 'b> fn(&'b mut Call<'a>) -> BoxFuture<'b, Result<Answer>>;
 
-/// The read options are parsed, and refused when bad, before the handler runs.
+/// Query options are parsed and validated before the handler runs.
 pub const READ: u16 = 1;
-/// `?ns=` and `?partition=` are refused.
+/// `?ns=` and `?partition=` are rejected.
 pub const NS: u16 = 2;
-/// `?partition=` is refused.
+/// `?partition=` is rejected.
 pub const PARTITION: u16 = 4;
 /// `?filter=` becomes part of the options.
 pub const FILTER: u16 = 8;
-/// Answers carry `X-Consul-Effective-Consistency`.
+/// Responses carry `X-Consul-Effective-Consistency`.
 pub const EFFECTIVE: u16 = 16;
 /// Reads become stale under `discovery_max_stale`.
 pub const DISCOVERY: u16 = 32;
 /// A failing read still carries index headers.
 pub const META: u16 = 64;
 
-/// The handler looks at the method itself.
+/// The handler checks the HTTP method itself.
 pub const OWN_METHODS: u16 = 128;
-/// The rest of the path is a name of the users' choice and taken as it stands: `//`, `.` and `..` belong to it.
+/// The rest of the path is a user-chosen name and is not normalized: `//`, `.` and `..` are part of
+/// it.
 pub const VERBATIM: u16 = 256;
-/// A write makes something with the name in the path, which must be printable then.
+/// A write creates something named by the path, so the path must be printable.
 pub const NAMES: u16 = 512;
-/// The body may name another datacenter, where there are other tokens.
+/// The body may name another datacenter, whose tokens are unknown here.
 pub const ELSEWHERE: u16 = 1024;
-/// A GET makes something too, which pages of other websites may not.
+/// A GET has side effects, so it needs CSRF protection too.
 pub const MAKES: u16 = 2048;
-/// The answer to a GET follows from the request and one read, and from nothing else: it may be given again while that read stands.
+/// A GET response depends only on the request and one read, so it can be cached while that read is
+/// valid.
 pub const REPEATS: u16 = 4096;
 
-/// A row of the table.
+/// An entry of the route table.
 pub struct Route {
-    /// Path; with a final slash it is a subtree and the rest is the argument.
+    /// The path. With a trailing slash it is a prefix, and the rest is the argument.
     pub path: &'static str,
-    /// How long its requests took.
+    /// The route's latency metrics.
     pub times: &'static Times,
     /// Methods in the order of the `Allow` header, comma separated.
     pub methods: &'static str,
     /// The handler.
     pub handler: Handler,
-    /// What happens before it.
+    /// A combination of the flags in this module.
     pub flags: u16,
 }
 
 impl Route {
-    /// The flag is set.
+    /// Returns whether any of the given flags is set.
     pub fn has(&self, flag: u16) -> bool {
         self.flags & flag != 0
     }
 
-    /// The method is in the list.
+    /// Returns whether the route accepts a method.
     pub fn allows(&self, method: &str) -> bool {
         self.methods.split(',').any(|allowed| allowed == method)
     }
 
-    /// What a raw path that led here says behind that of the row.
+    /// Returns the decoded part of a matched raw path after the route's prefix.
     pub fn argument<'a>(&self, raw: &'a str) -> Cow<'a, str> {
         unescape(&raw[self.path.len()..])
     }
 }
 
-/// Methods as metrics name them. The last one is for all others: clients may send any word.
+/// Method labels for metrics. The last covers all others, since clients may send any method.
 const METHODS: [&str; 8] = ["GET", "PUT", "POST", "DELETE", "HEAD", "OPTIONS", "PATCH", "other"];
 
-/// The times of the requests to an endpoint.
+/// The latency metrics of a route, by method.
 pub struct Times {
-    /// The path as metrics name it: `v1_kv_`.
+    /// The path label, such as `v1_kv_`.
     pub path: &'static str,
     by_method: [LabelledSample<2>; METHODS.len()],
 }
 
 impl Times {
-    /// Those of an endpoint by the name of its path.
+    /// Creates the metrics for a path label.
     pub const fn new(path: &'static str) -> Times {
         const fn of(method: usize, path: &'static str) -> LabelledSample<2> {
             LabelledSample::new("api.http", [("method", METHODS[method]), ("path", path)])
@@ -105,13 +107,13 @@ impl Times {
         Times { path, by_method }
     }
 
-    /// Those of requests with this method.
+    /// Returns the metric for a method.
     pub fn of(&self, method: &Method) -> &LabelledSample<2> {
         &self.by_method[METHODS.iter().position(|known| method == known).unwrap_or(METHODS.len() - 1)]
     }
 }
 
-/// The [`Times::path`] of a path.
+/// Converts a path to its metric label, [`RouteLatency::path`].
 pub(super) const fn label<const LENGTH: usize>(path: &str) -> [u8; LENGTH] {
     let mut label = [b'_'; LENGTH];
     let mut at = 0;
@@ -124,7 +126,7 @@ pub(super) const fn label<const LENGTH: usize>(path: &str) -> [u8; LENGTH] {
     label
 }
 
-/// Declares rows: `routes! { "/v1/x" "GET" handler; "/v1/y/" "GET,PUT" handler, READ | NS; }`.
+/// Declares routes: `routes! { "/v1/x" "GET" handler; "/v1/y/" "GET,PUT" handler, READ | NS; }`.
 macro_rules! routes {
     ($($path:literal $methods:literal $handler:path $(, $flags:expr)?;)*) => {
         /// The endpoints of this group.
@@ -135,7 +137,7 @@ macro_rules! routes {
                     const LABEL: [u8; $path.len() - 1] = $crate::routes::label($path);
                     static TIMES: $crate::routes::Times = $crate::routes::Times::new(match std::str::from_utf8(&LABEL) {
                         Ok(label) => label,
-                        Err(_) => panic!("a path has letters that are none"),
+                        Err(_) => panic!("route path is not valid UTF-8"),
                     });
                     &TIMES
                 },
@@ -148,7 +150,7 @@ macro_rules! routes {
 }
 pub(super) use routes;
 
-/// All groups.
+/// The routes of all endpoint groups.
 static GROUPS: &[&[Route]] = &[
     status::ROUTES,
     agent::ROUTES,
@@ -182,15 +184,16 @@ fn rows() -> impl Iterator<Item = &'static Route> {
     GROUPS.iter().flat_map(|group| group.iter())
 }
 
-/// Path and methods of every endpoint.
+/// Returns the path and methods of every endpoint.
 pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
     rows().map(|route| (route.path, route.methods))
 }
 
-/// The table as a router: `endpoint` makes the service of a row, `elsewhere` answers what leads to none.
+/// Builds the router. `endpoint` creates the service of a route, and `fallback` handles unmatched
+/// paths.
 ///
-/// The longest row that a path begins with has it. An escaped slash belongs to the argument, unless the path leads
-/// nowhere that way.
+/// The longest matching prefix wins. An escaped slash is part of the argument, unless the path
+/// matches nothing that way.
 pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, elsewhere: impl Inner) -> Router {
     let mut table = Router::new();
     for route in rows() {
@@ -212,7 +215,7 @@ pub(super) fn router<E: Inner>(endpoint: impl Fn(&'static Route) -> E, elsewhere
     }))
 }
 
-/// The path of a subtree without its slash, when that leads to no endpoint.
+/// Returns a prefix route's path without its trailing slash, if that matches no endpoint.
 fn needs_slash(route: &Route) -> Option<&'static str> {
     let bare = route.path.strip_suffix('/')?;
     let leads = |other: &Route| other.path == bare || (other.path.ends_with('/') && bare.starts_with(other.path));
@@ -224,7 +227,8 @@ async fn with_slash(request: Request) -> Result<Response, Infallible> {
     Ok(redirect(&parts, &format!("{}/", parts.uri.path())))
 }
 
-/// The same address with slashes, letters and digits as they are (RFC 3986, 6.2.2.2); none when they are so already.
+/// Decodes escaped slashes and unreserved characters (RFC 3986, 6.2.2.2). Returns `None` if the
+/// path has no escapes.
 fn without_needless_escapes(uri: &Uri) -> Option<Uri> {
     let (path, query) = (uri.path(), uri.query());
     if !path.contains('%') {
@@ -249,12 +253,12 @@ fn without_needless_escapes(uri: &Uri) -> Option<Uri> {
     Some(Uri::from(PathAndQuery::try_from(plain).ok()?))
 }
 
-/// Subtrees whose arguments are taken [`VERBATIM`].
+/// The prefixes of all [`VERBATIM`] routes.
 static VERBATIM_PATHS: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| rows().filter(|route| route.has(VERBATIM)).map(|route| route.path).collect());
 
-/// The cleaned form of a raw path, when it differs: no `//`, `/./`, `/../`; a final slash stays, and so does all of an argument
-/// that is taken [`VERBATIM`].
+/// Returns the normalized path if it differs. Removes `//`, `/./` and `/../`, but preserves a
+/// trailing slash and any [`VERBATIM`] argument.
 pub fn cleaned(raw: &str) -> Option<String> {
     if !raw.as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"/.")) {
         return None;
@@ -289,8 +293,8 @@ pub fn cleaned(raw: &str) -> Option<String> {
     (clean != raw).then_some(clean)
 }
 
-/// A write that makes something whose name, in its raw path, cannot be printed. What has such a name already, by a body
-/// or a snapshot, can be read and removed.
+/// Returns whether a write would create something with an unprintable name. Existing objects with
+/// such names, from a request body or a snapshot, can still be read and deleted.
 pub fn names_unprintable(method: &Method, raw: &str) -> bool {
     if !matches!(*method, Method::PUT | Method::POST) {
         return false;
@@ -299,10 +303,10 @@ pub fn names_unprintable(method: &Method, raw: &str) -> bool {
     has_unprintable(&path) && rows().any(|route| route.has(NAMES) && path.starts_with(route.path))
 }
 
-/// The 404 text of a path that leads nowhere.
+/// Returns the 404 message for an unknown path.
 pub fn unknown_path(path: &str) -> Cow<'static, str> {
     Cow::Borrowed(if path.starts_with("/debug/pprof") {
-        "This agent makes no profiles of itself, `perf record` does (docs/operations.md)\n"
+        "This agent has no built-in profiler; use `perf record` (docs/operations.md)\n"
     } else if path.contains("/v1/") {
         "Invalid URL path: not a recognized HTTP API endpoint\n"
     } else {
@@ -329,7 +333,7 @@ mod tests {
             ("/v1/agent/service/deregister%2Fweb", Some(("/v1/agent/service/", "deregister/web"))),
             ("/v1/agent/service/%72egister", Some(("/v1/agent/service/", "register"))),
             ("/v1/k%76", Some(("redirect", "/v1/kv/"))),
-            // names that browsers would take for directions
+            // Names that browsers would treat as dot segments.
             ("/v1/kv%2F..", Some(("/v1/kv/", ".."))),
             ("/v1/agent%2Fservice%2Fderegister%2F.", Some(("/v1/agent/service/deregister/", "."))),
             ("/v1/k%76/%2561%2F%20", Some(("/v1/kv/", "%61/ "))),

@@ -25,16 +25,16 @@ encodings! {
     SESSIONS: IndexedSessions, reply => &reply.sessions;
 }
 
-/// The check of every agent's node.
+/// The Serf check that every agent's node has.
 const SERF_HEALTH: &str = "serfHealth";
 
-/// Lock delay of a session that names none.
+/// The default lock delay.
 const LOCK_DELAY: GoDuration = GoDuration::secs(15);
 
-/// Shorter lock delays are counted in seconds: old clients send plain numbers.
+/// Smaller values are treated as seconds, because old clients send plain numbers.
 const SHORTEST_LOCK_DELAY: i64 = 1000;
 
-/// A body, with what was given and what was not.
+/// The body of a create request. `Option` fields distinguish absent from empty.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Wanted {
@@ -96,7 +96,7 @@ async fn apply(call: &Call<'_>, op: SessionOp, session: Session) -> Result<Strin
     call.agent.call::<SessionApply>(request).await
 }
 
-/// The session of the path.
+/// Returns the session ID from the path.
 fn id(call: &Call<'_>) -> Result<String> {
     call.argument("Missing session").map(str::to_owned)
 }
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn both_check_lists_follow_the_reference() {
-        // Body, node checks, old checks; as Consul 1.8.7 answers.
+        // Body, node checks and legacy checks, as Consul 1.8.7 returns them.
         let cases: [(&str, &[&str], &[&str]); 9] = [
             ("{}", &["serfHealth"], &[]),
             (r#"{"Checks":[]}"#, &[], &[]),

@@ -18,7 +18,7 @@ routes! {
 /// Content type of an archive.
 pub const ARCHIVE: HeaderValue = HeaderValue::from_static("application/x-gzip");
 
-/// Bytes read from the archive at once.
+/// Size of the chunks read from the archive.
 const CHUNK: usize = 64 << 10;
 
 fn request(call: &Call<'_>, op: SnapshotOp) -> SnapshotRequest {
@@ -39,10 +39,10 @@ async fn save(call: &mut Call<'_>) -> Result<Answer> {
     call.set_meta(&reply.meta);
     let archive = reply.archive.ok_or_else(|| Error::new("the server sent no archive"))?;
     let chunks = ReaderStream::with_capacity(archive, CHUNK);
-    // A read error ends the stream early, and the archive's checksums tell the reader.
+    // A read error truncates the stream, which the client detects by the archive's checksums.
     let pieces = chunks.take_while(|chunk| std::future::ready(chunk.is_ok())).filter_map(|chunk| async { chunk.ok() });
     if !call.datacenter().is_empty() {
-        // the token may be one that is known there alone
+        // The token may exist only in that datacenter, so it cannot be rechecked here.
         return Ok(Answer::stream(ARCHIVE, Box::pin(pieces)));
     }
     let (agent, token) = (call.agent.clone(), call.token());
@@ -64,7 +64,7 @@ async fn restore(call: &mut Call<'_>) -> Result<Answer> {
     Ok(answer)
 }
 
-/// The body as it arrives.
+/// Converts a request body to a stream of chunks.
 fn pieces(body: Upload) -> impl futures::Stream<Item = std::io::Result<bytes::Bytes>> + Send {
     stream::unfold(body, |mut body| async move {
         let piece = body.next().await.map_err(|error| std::io::Error::other(error.text)).transpose()?;

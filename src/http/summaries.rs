@@ -1,4 +1,4 @@
-//! Services as the web UI lists them: what their instances come to (`spec/http-api.md` 3.15).
+//! Per-service summaries of instances and checks for the web UI (`spec/http-api.md` 3.15).
 
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,27 +6,27 @@ use tribune_types::service::{CONNECT_PROXY, TRANSPARENT};
 use tribune_types::value::is_zero;
 use tribune_types::{CheckServiceNode, CheckStatus};
 
-/// What a gateway and a service have to do with each other.
+/// The gateway details of a summary.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct GatewayConfig {
-    /// How many services are behind this gateway.
+    /// Number of services behind this gateway.
     #[serde(skip_serializing_if = "is_zero")]
     pub associated_service_count: usize,
-    /// Where the service is reached at the gateway.
+    /// The service's addresses at the gateway.
     #[serde(skip_serializing_if = "is_zero")]
     pub addresses: Vec<String>,
 }
 
-/// A service and what its instances come to.
+/// A service with aggregated data of its instances.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Summary {
     #[serde(skip_serializing_if = "String::is_empty")]
     kind: String,
-    /// Its name.
+    /// The service name.
     pub name: String,
-    /// Where it is.
+    /// The service's datacenter.
     pub datacenter: String,
     tags: Option<BTreeSet<String>>,
     nodes: Option<BTreeSet<String>>,
@@ -35,13 +35,13 @@ pub struct Summary {
     checks_passing: usize,
     checks_warning: usize,
     checks_critical: usize,
-    /// What gateways have to do with it.
+    /// Gateway details.
     pub gateway_config: GatewayConfig,
     transparent_proxy: bool,
     connect_native: bool,
     #[serde(skip_serializing_if = "is_zero")]
     peer_name: String,
-    /// A proxy stands in for it.
+    /// Whether the service has a sidecar proxy.
     #[serde(skip)]
     pub has_proxy: bool,
     /// Instances counted so far, by node and id.
@@ -53,12 +53,12 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// A service of which there are no instances.
+    /// Creates the summary of a service without instances.
     pub fn named(name: &str, datacenter: &str) -> Summary {
         Summary { name: name.to_owned(), datacenter: datacenter.to_owned(), ..Summary::default() }
     }
 
-    /// It is nothing but a proxy of another service.
+    /// Returns whether the service is a sidecar proxy.
     pub fn is_proxy(&self) -> bool {
         self.kind == CONNECT_PROXY
     }
@@ -100,7 +100,7 @@ impl Summary {
     }
 }
 
-/// One summary a service, by name; the checks of sidecars count for their destination too.
+/// Returns a summary per service name. A sidecar's checks also count for its destination.
 pub fn summaries<'a>(rows: impl Iterator<Item = &'a CheckServiceNode> + Clone) -> BTreeMap<&'a str, Summary> {
     let mut by_name: BTreeMap<&str, Summary> = BTreeMap::new();
     rows.clone().for_each(|row| by_name.entry(&row.service.service).or_default().count(row));
@@ -145,7 +145,7 @@ mod tests {
         let rows = [
             row("a", web("1"), &[("serf", "passing"), ("c1", "critical")]),
             row("a", web("2"), &[("serf", "passing"), ("c2", "warning")]),
-            // a service on two ports of a gateway comes twice
+            // A service on two gateway ports appears twice.
             row("a", web("2"), &[("serf", "passing"), ("c2", "warning")]),
             row("a", proxy, &[("serf", "passing"), ("p1", "passing")]),
         ];

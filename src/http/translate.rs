@@ -1,5 +1,5 @@
-//! `translate_wan_addrs`: answers about another datacenter show the addresses at which it is reached from here
-//! (`spec/http-api.md` 1.13).
+//! `translate_wan_addrs`: replaces addresses with their WAN form in responses about other
+//! datacenters (`spec/http-api.md` 1.13).
 
 use std::any::Any;
 use std::sync::Arc;

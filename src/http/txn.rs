@@ -22,7 +22,7 @@ routes! {
     "/v1/txn" "PUT" txn, READ;
 }
 
-/// An operation of the body.
+/// One operation in the request body.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Op {
@@ -143,7 +143,7 @@ fn kv_op(writes: &mut bool, kv: Kv, value_limit: u64) -> Result<Result<TxnOp, St
 }
 
 async fn txn(call: &mut Call<'_>) -> Result<Answer> {
-    // what it reads cannot be refused once it has written
+    // Check the budget first, because the response cannot be rejected once the writes are applied.
     call.origin.client.unread.room()?;
     let limits = call.config().limits.clone();
     let limit = limits.txn_max_req_len.max(limits.kv_max_value_size).min(VALUE_BYTES as u64);
@@ -195,7 +195,7 @@ async fn read(call: &mut Call<'_>, plan: Plan) -> Result<Answer> {
     Ok(call.json(&NullTags(TxnReadResponse { results, errors, meta: response.meta }))?.with_status(status))
 }
 
-/// Success has a list of results and null errors, failure the other way round.
+/// Returns results and null errors on success, or errors and null results on failure.
 fn outcome<R, E>(results: Option<Vec<R>>, errors: Option<Vec<E>>) -> (Option<Vec<R>>, Option<Vec<E>>, StatusCode) {
     match errors {
         Some(errors) if !errors.is_empty() => (None, Some(errors), StatusCode::CONFLICT),

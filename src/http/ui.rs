@@ -1,4 +1,4 @@
-//! `/v1/internal/ui`: what the web UI asks (`spec/http-api.md` 3.15).
+//! `/v1/internal/ui`: endpoints for the web UI (`spec/http-api.md` 3.15).
 
 use super::answer::Answer;
 use super::call::Call;
@@ -61,7 +61,7 @@ async fn node(call: &mut Call<'_>) -> Result<Answer> {
         query: call.read_options(),
         ..NodeRequest::default()
     };
-    // an absent one has an index too, so that a page can wait for it
+    // A 404 also carries an index, so that the page can block until the node exists.
     call.read::<InternalNodeInfo>(request, &NODE).await
 }
 
@@ -76,7 +76,7 @@ async fn services(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// The services that a peer may use.
+/// Lists the services exported to a peer.
 async fn exported(call: &mut Call<'_>) -> Result<Answer> {
     let request = ServiceDumpRequest {
         datacenter: call.datacenter(),
@@ -91,7 +91,7 @@ async fn exported(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&found.services.iter().map(listing).collect::<Vec<_>>())
 }
 
-/// A folder of keys without their values, or with `?session=` what a session holds below it.
+/// Lists a KV directory without values, or with `?session=` the keys that a session holds in it.
 async fn keys(call: &mut Call<'_>) -> Result<Answer> {
     let request = KeyDescribeRequest {
         datacenter: call.datacenter(),
@@ -102,22 +102,22 @@ async fn keys(call: &mut Call<'_>) -> Result<Answer> {
     };
     match call.fetch::<KvsDescribe>(request, &KEYS).await {
         Ok(found) => Ok(Answer::encoded(found.body)),
-        // servers of another make know no such question
+        // Consul servers do not have this RPC.
         Err(error) if error.is(ErrorKind::UnknownMethod) => super::kv::folder(call).await,
         Err(error) => Err(error),
     }
 }
 
-/// The datacenter that a call is about.
+/// Returns the name of the request's target datacenter.
 fn asked(call: &Call<'_>) -> String {
     Some(call.datacenter()).filter(|other| !other.is_empty()).unwrap_or_else(|| call.settings.datacenter.clone())
 }
 
-/// What is broken, since when, and what goes down with it. The reference has no such endpoint.
+/// Returns what is failing, since when, and what it affects. Consul has no such endpoint.
 async fn overview(call: &mut Call<'_>) -> Result<Answer> {
     let request = DcRequest { datacenter: call.datacenter(), query: call.read_options(), ..DcRequest::default() };
     match call.read::<InternalOverview>(request.clone(), &OVERVIEW).await {
-        // servers of another make know no such question, but most of what is in the answer
+        // Consul servers do not have this RPC, but their node dump has most of the data.
         Err(error) if error.is(ErrorKind::UnknownMethod) => {
             let reply = call.agent.call::<InternalNodeDump>(request).await?;
             call.set_meta(&reply.meta);
@@ -127,15 +127,16 @@ async fn overview(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-/// Since when the checks of a node, or those of the instances of a service, are in their states. The reference has no such endpoint.
+/// Returns when the checks of a node or a service entered their current status. Consul has no such
+/// endpoint.
 async fn since(call: &mut Call<'_>) -> Result<Answer> {
     let [node, service_name] = ["node", "service"].map(|name| call.params.text(name).to_owned());
     if node.is_empty() == service_name.is_empty() {
-        return Err(Error::bad_request("Say either node or service"));
+        return Err(Error::bad_request("Must specify exactly one of ?node or ?service"));
     }
     let request = CheckTimesRequest { datacenter: call.datacenter(), node, service_name, query: call.read_options() };
     match call.read::<InternalCheckTimes>(request, &TIMES).await {
-        // servers of another make do not know
+        // Consul servers do not have this RPC.
         Err(error) if error.is(ErrorKind::UnknownMethod) => call.json(&[(); 0]),
         answer => answer,
     }
@@ -158,7 +159,8 @@ impl Listing {
     }
 }
 
-/// One entry a service, sorted by name; one of a peer is another than that of this cluster with the same name.
+/// Returns one entry per service, sorted by name. A peer's service is separate from a local one
+/// with the same name.
 fn listings(reply: &IndexedNodesWithGateways) -> Vec<Listing> {
     let mut behind: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for row in &reply.gateways {
@@ -180,7 +182,7 @@ fn listings(reply: &IndexedNodesWithGateways) -> Vec<Listing> {
     listings
 }
 
-/// The request about the gateway or service in the path.
+/// Builds the request for the gateway or service named in the path.
 fn request(call: &Call<'_>, missing: &str) -> Result<ServiceRequest> {
     Ok(ServiceRequest {
         datacenter: call.datacenter(),
@@ -190,7 +192,7 @@ fn request(call: &Call<'_>, missing: &str) -> Result<ServiceRequest> {
     })
 }
 
-/// Where a service is reached at a gateway: under the names that its entry gives, or else under those that DNS has for it.
+/// Returns a service's addresses at a gateway: its configured hosts, or else its ingress DNS names.
 fn addresses(row: &GatewayService, domains: &[String]) -> Vec<String> {
     let by_dns = domains.iter().map(|domain| format!("{}.ingress.{domain}", row.service.name));
     let names: Vec<String> = if row.hosts.is_empty() { by_dns.collect() } else { row.hosts.clone() };
@@ -236,7 +238,7 @@ async fn gateway_intentions(call: &mut Call<'_>) -> Result<Answer> {
     Ok(Answer::encoded(found.body))
 }
 
-/// A neighbour of a service.
+/// An upstream or downstream of a service.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Neighbour<'a> {
@@ -246,7 +248,7 @@ struct Neighbour<'a> {
     intention: &'a IntentionDecision,
 }
 
-/// The neighbours of a service.
+/// The upstreams and downstreams of a service.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TopologyView<'a> {
@@ -258,7 +260,7 @@ struct TopologyView<'a> {
     filtered_by_acls: bool,
 }
 
-/// The neighbours on one side, by name.
+/// Returns the upstreams or the downstreams, sorted by name.
 fn neighbours<'a>(
     rows: &'a [CheckServiceNode],
     sources: &'a BTreeMap<String, String>,

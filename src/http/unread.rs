@@ -1,5 +1,5 @@
-//! Answers that clients have yet to read, and the memory that they may keep (`docs/limits.md`). One that many wait for is shared
-//! and counts once.
+//! Memory budgets for responses that clients have not read yet, which provide backpressure against
+//! slow readers (`docs/limits.md`). A body shared by many responses counts once.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -8,16 +8,16 @@ use std::sync::Arc;
 use tribune_telemetry::limits;
 use tribune_types::{Error, Result};
 
-/// So many bytes of answers to all clients, and to one client address, may wait before further ones are refused.
+/// Bytes of unread responses, in total and per client IP, above which further ones are rejected.
 const ALL_ANSWERS: usize = 1 << 30;
 const CLIENT_ANSWERS: usize = 256 << 20;
 
-/// Answers up to this size are never refused, and not counted.
+/// Responses up to this size are neither counted nor rejected.
 pub const SMALL: usize = 64 << 10;
 
-const TOO_MUCH: &str = "Too much of earlier answers has not been read yet, please try again later";
+const TOO_MUCH: &str = "Too much response data has not been read yet, please try again later";
 
-/// What waits to be read by one client address, or by all.
+/// The budget for unread responses of one client IP, or of all clients.
 pub struct Unread {
     limit: usize,
     all: Option<Arc<Unread>>,
@@ -27,7 +27,7 @@ pub struct Unread {
 #[derive(Default)]
 struct Waiting {
     bytes: usize,
-    /// How many answers have a body, by its place in memory.
+    /// Reference counts of bodies, by memory address.
     bodies: HashMap<usize, usize>,
 }
 
@@ -36,29 +36,29 @@ impl Unread {
         Arc::new(Unread { limit, all, waiting: Mutex::default() })
     }
 
-    /// That of all clients.
+    /// Creates the global budget.
     pub fn of_all() -> Arc<Unread> {
         Unread::new(ALL_ANSWERS, None)
     }
 
-    /// That of one client, a part of all.
+    /// Creates a client's budget, which also counts against the global one.
     pub fn of_client(all: &Arc<Unread>) -> Arc<Unread> {
         Unread::new(CLIENT_ANSWERS, Some(all.clone()))
     }
 
-    /// Refuses work whose answer could not be refused any more.
+    /// Checks the budget before work whose response cannot be rejected afterwards.
     ///
     /// # Errors
-    /// 503 while too much waits.
+    /// Returns 503 if the budget is exhausted.
     pub fn room(&self) -> Result<()> {
         let is_full = |unread: &Unread| unread.waiting.lock().bytes >= unread.limit;
         if is_full(self) || self.all.as_deref().is_some_and(is_full) { Err(too_much()) } else { Ok(()) }
     }
 
-    /// Counts a body until its last byte has been taken.
+    /// Charges a body to the budget until its last byte is dropped.
     ///
     /// # Errors
-    /// 503 while too much waits, if this one `can_wait` for another time.
+    /// Returns 503 if the budget is exhausted and `can_retry` is set.
     pub fn count(self: &Arc<Unread>, body: Bytes, can_wait: bool) -> Result<Bytes> {
         if body.len() <= SMALL {
             return Ok(body);
@@ -111,7 +111,7 @@ fn too_much() -> Error {
     Error::with_status(503, TOO_MUCH)
 }
 
-/// A body that is counted as long as a connection has any part of it.
+/// A body that stays charged while a connection holds any slice of it.
 struct Counted {
     body: Bytes,
     unread: Arc<Unread>,
@@ -142,16 +142,16 @@ mod tests {
         let body = || Bytes::from(vec![b'x'; SIZE]);
         let shared = body();
         let many: Vec<Bytes> = (0..9).map(|_| one.count(shared.clone(), true).expect("shared")).collect();
-        let second = one.count(body(), true).expect("room");
+        let second = one.count(body(), true).expect("within budget");
         assert_eq!(one.count(body(), true).expect_err("full").status, Some(503));
         assert!(one.room().is_err() && two.room().is_ok());
         assert!(one.count(Bytes::from(vec![b'x'; SMALL]), true).is_ok(), "small ones always pass");
-        let late = one.count(body(), false).expect("what is done is answered");
-        assert!(two.room().is_err() && two.count(body(), true).is_err(), "all together have their limit");
-        assert!(two.count(shared.clone(), true).is_ok(), "this one is there already");
+        let late = one.count(body(), false).expect("responses to writes are never rejected");
+        assert!(two.room().is_err() && two.count(body(), true).is_err(), "the global limit applies");
+        assert!(two.count(shared.clone(), true).is_ok(), "this body is already charged");
         let rest = second.slice(SIZE - 1..);
         drop((many, second, late));
-        assert_eq!((one.waiting.lock().bytes, all.waiting.lock().bytes), (SIZE, SIZE), "a part keeps the whole");
+        assert_eq!((one.waiting.lock().bytes, all.waiting.lock().bytes), (SIZE, SIZE), "a slice holds the whole body");
         drop(rest);
         assert_eq!((one.waiting.lock().bytes, two.waiting.lock().bytes, all.waiting.lock().bytes), (0, 0, 0));
         assert!(all.waiting.lock().bodies.is_empty());

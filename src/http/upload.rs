@@ -1,4 +1,4 @@
-//! The bodies of requests: how much of them comes in, for how long, and what happens to the rest of one that is not wanted
+//! Request bodies: size budgets, timeouts, and draining of data that a handler did not read
 //! (`docs/limits.md`).
 
 use super::connection_times::Requests;
@@ -21,56 +21,57 @@ use tribune_telemetry::limits;
 use tribune_types::bounds::DOCUMENT_BYTES;
 use tribune_types::{Error, Result};
 
-/// Largest body of an endpoint without a limit of its own, bytes.
+/// Default body size limit in bytes.
 pub const BODY_LIMIT: usize = DOCUMENT_BYTES;
 
-/// Bytes of the bodies of all requests under way, and of those of one client address.
+/// Memory budgets for in-flight request bodies, in total and per client IP.
 const ALL_BODIES: usize = 256 << 20;
 const CLIENT_BODIES: usize = 128 << 20;
 
-/// Bodies up to this size are read whoever sends them, and are not counted.
+/// Bodies up to this size are accepted from any client and are not counted.
 pub const SMALL: usize = 16 << 10;
 
-/// A body must not pause for longer than this.
+/// Maximum time between two chunks of a body.
 const PAUSE: Duration = Duration::from_secs(20);
 
-/// How long a body may take in all: this time, and a second for each [`PACE`] bytes that have come.
+/// Total time allowed for a body, extended by a second for every [`MIN_BYTES_PER_SECOND`] bytes
+/// received.
 const TIME: Duration = Duration::from_secs(60);
 const PACE: u64 = 4 << 10;
 
-/// So much of a body that nobody wants is read before the answer, in so much time: then the connection can be kept.
+/// Limits for draining an unread body before responding, which lets the connection be reused.
 const READ_ON: u64 = 256 << 10;
 const READ_ON_TIME: Duration = Duration::from_millis(500);
 
-/// What all bodies may hold.
+/// Creates the global budget for request bodies.
 pub fn budget() -> Arc<Budget> {
     Budget::new(ALL_BODIES, SMALL, &limits::HTTP_BODIES)
 }
 
-/// What those of one client may hold.
+/// Creates a client's share of the global budget.
 pub fn budget_of_client(all: &Arc<Budget>) -> Arc<Budget> {
     Budget::part(all, CLIENT_BODIES)
 }
 
-/// The body of a request as it arrives.
+/// A streaming request body with timeouts.
 pub struct Upload {
-    /// Its lock is always free: it lets many see a request whose body one of them reads.
+    /// The mutex is uncontended. It only makes the request `Sync`.
     body: Mutex<Body>,
-    /// When its first piece was waited for.
+    /// When the first chunk was requested.
     began: Option<Instant>,
     received: u64,
 }
 
 impl Upload {
-    /// Nothing of it has been read; none when there is no body.
+    /// Wraps an unread body, or returns `None` if it is empty.
     pub fn new(body: Body) -> Option<Upload> {
         (!body.is_end_stream()).then(|| Upload { body: Mutex::new(body), began: None, received: 0 })
     }
 
-    /// The next bytes; `None` at the end.
+    /// Returns the next chunk, or `None` at the end.
     ///
     /// # Errors
-    /// 400 when the client goes away, 408 when it stalls or is too slow.
+    /// Returns 400 if the client disconnects, or 408 if it stalls or is too slow.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         let body = self.body.get_mut();
         while !body.is_end_stream() {
@@ -93,15 +94,15 @@ impl Upload {
     }
 }
 
-/// What an endpoint has left of a body.
+/// The part of a body that the handler did not read.
 enum Rest {
-    /// It still has it.
+    /// The handler still holds the body.
     Lent,
     Nothing,
     Some(Incoming),
 }
 
-/// A body while an endpoint has it. What is left comes back when it is dropped.
+/// A body lent to a handler. Dropping it returns the unread part.
 struct Lent {
     body: Option<Incoming>,
     rest: Arc<Mutex<Rest>>,
@@ -136,15 +137,15 @@ impl Drop for Lent {
     }
 }
 
-/// Reads a little further where an endpoint has left something of a body, and says so when the connection cannot be used
-/// again, because the client still sends what nobody reads.
-pub fn bodies_read_on<Told: Send + 'static>(
-    mut inner: impl Answers<Body, Told>,
+/// Middleware that drains what a handler left of a body. If the client is still sending, it marks
+/// the connection to be closed.
+pub fn bodies_read_on<ResBody: Send + 'static>(
+    mut inner: impl Answers<Body, ResBody>,
     requests: Arc<Requests>,
-) -> impl Answers<Incoming, Told> {
+) -> impl Answers<Incoming, ResBody> {
     service_fn(move |request: Request<Incoming>| {
         let (parts, body) = request.into_parts();
-        // who waits to be told to go on sends nothing before
+        // With `Expect: 100-continue`, the client sends nothing until it is prompted.
         let (waits, is_http1) = (parts.headers.contains_key(EXPECT), parts.version < Version::HTTP_2);
         let mut lent = None;
         let mut lend = |body| {
@@ -173,7 +174,8 @@ pub fn bodies_read_on<Told: Send + 'static>(
     })
 }
 
-/// Reads and forgets what is left, if that is little and comes soon: the client can use its connection again.
+/// Discards the rest of a body if it is small and arrives quickly. Returns whether the connection
+/// can be reused.
 async fn read_on(rest: Incoming) -> bool {
     if rest.size_hint().lower() > READ_ON {
         return false;

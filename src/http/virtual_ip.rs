@@ -1,4 +1,5 @@
-//! `/v1/internal/service-virtual-ip`: virtual addresses that users give a service (`spec/mesh.md` 15.1).
+//! `/v1/internal/service-virtual-ip`: assigns manual virtual IPs to a service (`spec/mesh.md`
+//! 15.1).
 
 use super::answer::Answer;
 use super::call::Call;

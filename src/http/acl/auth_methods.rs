@@ -30,7 +30,7 @@ pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
     set(call, "").await
 }
 
-/// Stores the auth method of the body.
+/// Creates or updates the auth method in the request body.
 async fn set(call: &mut Call<'_>, name: &str) -> Result<Answer> {
     let mut auth_method: AuthMethod =
         decode(call, &FieldType::Object(&AUTH_METHOD), "AuthMethod decoding failed").await?;
@@ -45,7 +45,7 @@ async fn set(call: &mut Call<'_>, name: &str) -> Result<Answer> {
     call.json(&stored)
 }
 
-/// One auth method: read, replaced or deleted.
+/// Reads, updates or deletes one auth method.
 pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     enabled(call)?;
     let auth_method_name = name(call).into_owned();

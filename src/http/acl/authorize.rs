@@ -1,4 +1,5 @@
-//! `/v1/internal/acl/authorize`: what the caller may do (`spec/acl-and-tls.md` 9.2).
+//! `/v1/internal/acl/authorize`, which reports the caller's permissions (`spec/acl-and-tls.md`
+//! 9.2).
 
 use super::bodies::AUTHORIZATIONS;
 use super::{decode, enabled};
@@ -8,7 +9,7 @@ use tribune_rpc::method::AclAuthorize;
 use tribune_types::acl::{AclAuthorizationRequest, AclAuthorizationResponse, AclAuthorizationsRequest};
 use tribune_types::{Error, ErrorKind, Result};
 
-/// Most things that one request may ask about.
+/// Maximum number of authorizations in one request.
 const MOST: usize = 64;
 
 pub(super) async fn authorize(call: &mut Call<'_>) -> Result<Answer> {
@@ -27,7 +28,7 @@ pub(super) async fn authorize(call: &mut Call<'_>) -> Result<Answer> {
     call.json(&decisions)
 }
 
-/// A question that makes no sense is the caller's fault.
+/// Maps the server's validation errors to 400.
 fn refusal(error: Error) -> Error {
     if error.is(ErrorKind::BadRequest) { Error::bad_request(error.first_words()) } else { error }
 }

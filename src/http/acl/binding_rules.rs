@@ -34,7 +34,7 @@ pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
     set(call, "").await
 }
 
-/// Stores the binding rule of the body.
+/// Creates or updates the binding rule in the request body.
 async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
     let mut binding_rule: BindingRule =
         decode(call, &FieldType::Object(&BINDING_RULE), "BindingRule decoding failed").await?;
@@ -47,7 +47,7 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
     call.json(&stored)
 }
 
-/// One binding rule: read, replaced or deleted.
+/// Reads, updates or deletes one binding rule.
 pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     enabled(call)?;
     let missing = "Missing binding rule ID";

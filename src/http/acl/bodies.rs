@@ -1,9 +1,9 @@
-//! The tables of request bodies (`spec/acl-and-tls.md` 1).
+//! Schemas of the ACL request bodies (`spec/acl-and-tls.md` 1).
 
 use crate::decode::bodies::{INDEXES, plain};
 use crate::decode::shape::{Field, FieldType, Shape, TEXT_MAP, TEXTS, field};
 
-/// Go type of a value with a hash, as its errors name it.
+/// The Go type name that decode errors use for objects with a hash.
 const HASHED: &str = "struct { Hash string; *structs.Alias }";
 
 macro_rules! links {

@@ -1,4 +1,4 @@
-//! The bodies of these endpoints, for `crate::fuzzing`.
+//! Fuzz targets for the ACL request bodies. See `crate::fuzzing`.
 
 use super::bodies::*;
 use super::tokens::Bootstrap;
@@ -12,7 +12,7 @@ fn object<T: DeserializeOwned + Default>(body: &[u8], shape: &'static Shape) -> 
     super::parse(body, &FieldType::Object(shape)).ok()
 }
 
-/// Names of the bodies, and how they are read.
+/// The name and decoder of each body.
 pub(crate) const BODIES: &[Body] = &[
     ("acl_bootstrap", |body| drop(object::<Bootstrap>(body, &BOOTSTRAP))),
     ("acl_login", |body| sent(object::<AclLoginParams>(body, &LOGIN))),

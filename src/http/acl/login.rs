@@ -9,7 +9,7 @@ use tribune_rpc::method::{AclLogin, AclLogout};
 use tribune_types::acl::{AclLoginParams, AclLoginRequest, AclLogoutRequest};
 use tribune_types::{Error, Result};
 
-/// Exchanges a credential for a token. A token that is sent along says nothing here.
+/// Exchanges a bearer credential for a token. Any ACL token on the request is ignored.
 pub(super) async fn login(call: &mut Call<'_>) -> Result<Answer> {
     enabled(call)?;
     let auth: AclLoginParams = decode(call, &FieldType::Object(&LOGIN), "Failed to decode request body").await?;

@@ -1,4 +1,5 @@
-//! `/v1/acl` (`spec/acl-and-tls.md` 9): one file a kind of object. While ACLs are off every endpoint says so.
+//! `/v1/acl` (`spec/acl-and-tls.md` 9), with one module per object type. Every endpoint returns 401
+//! while ACLs are disabled.
 
 mod auth_methods;
 mod authorize;
@@ -28,57 +29,57 @@ use tribune_server::ReadEndpoint;
 use tribune_types::requests::{DcRequest, ReadRequest};
 use tribune_types::{Error, ErrorKind, Result};
 
-/// What all reads of objects have.
-const LOOK: u16 = NS | META;
+/// Route flags shared by all ACL object reads.
+const OBJECT_READ: u16 = NS | META;
 
 routes! {
     "/v1/acl/bootstrap" "PUT" tokens::bootstrap;
     "/v1/acl/replication" "GET" replication;
     "/v1/acl/login" "POST" login::login, NS;
     "/v1/acl/logout" "POST" login::logout;
-    "/v1/acl/policies" "GET" policies::list, LOOK;
+    "/v1/acl/policies" "GET" policies::list, OBJECT_READ;
     "/v1/acl/policy" "PUT" policies::create, NS;
-    "/v1/acl/policy/" "GET,PUT,DELETE" policies::one, LOOK;
-    "/v1/acl/policy/name/" "GET" policies::by_name, LOOK;
-    "/v1/acl/roles" "GET" roles::list, LOOK;
+    "/v1/acl/policy/" "GET,PUT,DELETE" policies::one, OBJECT_READ;
+    "/v1/acl/policy/name/" "GET" policies::by_name, OBJECT_READ;
+    "/v1/acl/roles" "GET" roles::list, OBJECT_READ;
     "/v1/acl/role" "PUT" roles::create, NS;
-    "/v1/acl/role/" "GET,PUT,DELETE" roles::one, LOOK;
-    "/v1/acl/role/name/" "GET" roles::by_name, LOOK;
-    "/v1/acl/tokens" "GET" tokens::list, LOOK;
+    "/v1/acl/role/" "GET,PUT,DELETE" roles::one, OBJECT_READ;
+    "/v1/acl/role/name/" "GET" roles::by_name, OBJECT_READ;
+    "/v1/acl/tokens" "GET" tokens::list, OBJECT_READ;
     "/v1/acl/token" "PUT" tokens::create, NS;
-    "/v1/acl/token/self" "GET" tokens::own, LOOK;
-    "/v1/acl/token/" "GET,PUT,DELETE" tokens::one, LOOK;
-    "/v1/acl/binding-rules" "GET" binding_rules::list, LOOK;
+    "/v1/acl/token/self" "GET" tokens::own, OBJECT_READ;
+    "/v1/acl/token/" "GET,PUT,DELETE" tokens::one, OBJECT_READ;
+    "/v1/acl/binding-rules" "GET" binding_rules::list, OBJECT_READ;
     "/v1/acl/binding-rule" "PUT" binding_rules::create, NS;
-    "/v1/acl/binding-rule/" "GET,PUT,DELETE" binding_rules::one, LOOK;
-    "/v1/acl/auth-methods" "GET" auth_methods::list, LOOK;
+    "/v1/acl/binding-rule/" "GET,PUT,DELETE" binding_rules::one, OBJECT_READ;
+    "/v1/acl/auth-methods" "GET" auth_methods::list, OBJECT_READ;
     "/v1/acl/auth-method" "PUT" auth_methods::create, NS;
-    "/v1/acl/auth-method/" "GET,PUT,DELETE" auth_methods::one, LOOK;
+    "/v1/acl/auth-method/" "GET,PUT,DELETE" auth_methods::one, OBJECT_READ;
     "/v1/acl/templated-policies" "GET" templates::list, NS;
     "/v1/acl/templated-policy/name/" "GET" templates::read, NS;
     "/v1/acl/templated-policy/preview/" "POST" templates::preview, NS;
     "/v1/internal/acl/authorize" "POST" authorize::authorize;
 }
 
-/// Refuses while ACLs are off.
+/// Requires ACLs to be enabled.
 ///
 /// # Errors
-/// 401 `ACL support disabled`.
+/// Returns 401 `ACL support disabled` if they are not.
 fn enabled(call: &Call<'_>) -> Result<()> {
     if call.settings.acl_enabled { Ok(()) } else { Err(Error { status: Some(401), ..Error::acl_disabled() }) }
 }
 
-/// Refuses while ACLs are off, and parses the options of a read.
+/// Requires ACLs to be enabled, then parses the query options.
 ///
 /// # Errors
-/// 401, or 400 for bad options.
+/// Returns 401 if ACLs are disabled, or 400 for invalid options.
 fn begin_read(call: &mut Call<'_>) -> Result<()> {
     enabled(call)?;
     call.options = call.params.options(Default::default())?;
     Ok(())
 }
 
-/// Reads an object; one that does not exist is 404 and shows no metadata.
+/// Reads an object. A missing one yields 404 without query metadata headers.
 async fn show<M>(call: &mut Call<'_>, args: M::Args, view: &Encodings<M::Reply>, thing: &str) -> Result<Answer>
 where
     M: ReadEndpoint,
@@ -93,7 +94,7 @@ where
     Ok(Answer::text(StatusCode::NOT_FOUND, text))
 }
 
-/// `true`, or 404 when there was nothing to delete.
+/// Responds with `true`, or 404 if there was nothing to delete.
 fn deleted<T>(call: &Call<'_>, result: Result<T>, thing: &str) -> Result<Answer> {
     match result {
         Ok(_) => call.json(&true),
@@ -104,16 +105,16 @@ fn deleted<T>(call: &Call<'_>, result: Result<T>, thing: &str) -> Result<Answer>
     }
 }
 
-/// The body as a value of the given type.
+/// Decodes the request body.
 ///
 /// # Errors
-/// 400 `<what>: <reason>`.
+/// Returns 400 `<what>: <reason>` if the body is invalid.
 async fn decode<T: DeserializeOwned + Default>(call: &mut Call<'_>, kind: &FieldType, what: &str) -> Result<T> {
     let body = call.bytes(BODY_LIMIT).await?;
     parse(&body, kind).map_err(|reason| Error::bad_request(format!("{what}: {reason}")))
 }
 
-/// Reads a body, with a hint when the unknown field is the Enterprise one.
+/// Decodes a body, adding a hint if the unknown field is the Enterprise-only `Namespace`.
 fn parse<T: DeserializeOwned + Default>(body: &[u8], kind: &FieldType) -> Result<T, String> {
     super::decode::decode(body, kind).map_err(|reason| {
         let namespace = reason.ends_with("unknown field \"Namespace\"");
@@ -121,7 +122,7 @@ fn parse<T: DeserializeOwned + Default>(body: &[u8], kind: &FieldType) -> Result
     })
 }
 
-/// The path's argument, which clients escape once more than URLs need.
+/// Returns the path argument, which clients percent-encode twice.
 fn name<'a>(call: &Call<'a>) -> std::borrow::Cow<'a, str> {
     unescape(call.rest)
 }

@@ -30,7 +30,7 @@ pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
     set(call, "").await
 }
 
-/// Stores the policy of the body.
+/// Creates or updates the policy in the request body.
 async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
     let mut policy: AclPolicy = decode(call, &FieldType::Object(&POLICY), "Policy decoding failed").await?;
     if id.is_empty() && !policy.id.is_empty() {
@@ -45,7 +45,7 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
     call.json(&stored)
 }
 
-/// One policy: read, replaced or deleted.
+/// Reads, updates or deletes one policy.
 pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     enabled(call)?;
     let missing = "Missing policy ID";

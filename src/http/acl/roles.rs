@@ -34,7 +34,7 @@ pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
     set(call, "").await
 }
 
-/// Stores the role of the body.
+/// Creates or updates the role in the request body.
 async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
     let mut role: AclRole = decode(call, &FieldType::Object(&ROLE), "Role decoding failed").await?;
     if !role.id.is_empty() && role.id != id {
@@ -46,7 +46,7 @@ async fn set(call: &mut Call<'_>, id: &str) -> Result<Answer> {
     call.json(&stored)
 }
 
-/// One role: read, replaced or deleted.
+/// Reads, updates or deletes one role.
 pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     enabled(call)?;
     let missing = "Missing role ID";

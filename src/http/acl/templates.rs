@@ -1,4 +1,5 @@
-//! Templated policies (`spec/acl-and-tls.md` 8.2): they are built in, so the agent answers by itself.
+//! Templated policies (`spec/acl-and-tls.md` 8.2). They are built in, so the agent responds without
+//! a server.
 
 use super::bodies::VARIABLES;
 use super::{enabled, name};
@@ -12,7 +13,7 @@ use tribune_acl::{Access, Resource};
 use tribune_types::acl::{AclPolicy, TemplateVariables};
 use tribune_types::{Error, Result, go_quote};
 
-/// A template as the API shows it.
+/// The API representation of a template.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct View {
@@ -33,7 +34,7 @@ impl View {
     }
 }
 
-/// Refuses callers who may not read ACLs.
+/// Requires ACLs to be enabled and the caller to have `acl:read`.
 async fn permitted(call: &Call<'_>) -> Result<()> {
     enabled(call)?;
     call.require(Resource::Acl, Access::Read, "").await

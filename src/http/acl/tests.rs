@@ -1,4 +1,4 @@
-//! Bodies are refused in the words of the reference, and answers have its fields in its order.
+//! Tests that decode errors and response field order match Consul.
 
 use super::bodies::*;
 use super::*;
@@ -21,7 +21,7 @@ fn bodies_are_refused_in_the_words_of_the_reference() {
     let (method, rule, login) =
         (FieldType::Object(&AUTH_METHOD), FieldType::Object(&BINDING_RULE), FieldType::Object(&LOGIN));
     let cannot = "json: cannot unmarshal ";
-    // As Consul 1.8.7 answers, without its prefix.
+    // Errors from Consul 1.8.7, without their prefix.
     let cases: &[(&FieldType, &str, String)] = &[
         (&token, "", "EOF".into()),
         (&token, "{", "unexpected EOF".into()),

@@ -1,4 +1,4 @@
-//! Tokens, the first of them included (`spec/acl-and-tls.md` 2.2, 9.3).
+//! Token endpoints, including bootstrap (`spec/acl-and-tls.md` 2.2, 9.3).
 
 use super::bodies::{BOOTSTRAP, TOKEN};
 use super::{begin_read, decode, deleted, enabled};
@@ -21,12 +21,12 @@ encodings! {
     EXPANDED: AclTokenResponse, reply => expanded(reply);
 }
 
-/// The refusal of a token that is not there.
+/// Returns the error for a token that does not exist.
 fn absent() -> Error {
     Error::acl_not_found("token does not exist")
 }
 
-/// A token with what it leads to.
+/// A token with its resolved policies and roles.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Expanded<'a> {
@@ -58,7 +58,7 @@ pub(super) fn expanded(reply: &AclTokenResponse) -> impl Serialize {
     })
 }
 
-/// The first token, with the name that its secret had once.
+/// The bootstrap token, with its secret repeated in the legacy `ID` field.
 #[derive(Serialize)]
 pub(super) struct Bootstrapped<'a> {
     #[serde(rename = "ID")]
@@ -113,7 +113,7 @@ pub(super) async fn create(call: &mut Call<'_>) -> Result<Answer> {
     set(call, "", true).await
 }
 
-/// Stores the token of the body.
+/// Creates or updates the token in the request body.
 async fn set(call: &mut Call<'_>, accessor: &str, create: bool) -> Result<Answer> {
     let mut token: AclToken = decode(call, &FieldType::Object(&TOKEN), "Token decoding failed").await?;
     if !accessor.is_empty() {
@@ -127,7 +127,7 @@ async fn set(call: &mut Call<'_>, accessor: &str, create: bool) -> Result<Answer
     call.json(&stored)
 }
 
-/// One token: read, replaced, copied or deleted.
+/// Reads, updates, clones or deletes one token.
 pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     enabled(call)?;
     let missing = "Missing token AccessorID";
@@ -160,14 +160,14 @@ pub(super) async fn one(call: &mut Call<'_>) -> Result<Answer> {
     }
 }
 
-/// Reads a token; one that does not exist is refused like a caller without permission.
+/// Reads a token. A missing one fails with `absent`, like a permission denial.
 async fn read(call: &mut Call<'_>, request: AclTokenGetRequest, absent: Error) -> Result<Answer> {
     let view = if request.expanded { &EXPANDED } else { &ONE };
     let found = call.fetch::<AclTokenRead>(request, view).await?;
     if found.not_found { Err(absent) } else { Ok(Answer::encoded(found.body)) }
 }
 
-/// The token that the caller shows.
+/// Returns the caller's own token.
 pub(super) async fn own(call: &mut Call<'_>) -> Result<Answer> {
     begin_read(call)?;
     let secret = call.token();

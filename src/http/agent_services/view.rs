@@ -1,5 +1,5 @@
-//! How an agent shows its services and their health (`spec/http-api.md` 2.7, 3.4): the catalog's rows in another order,
-//! with other fields left out.
+//! The API representation of local services and their health (`spec/http-api.md` 2.7, 3.4). It
+//! differs from the catalog's in field order and omitted fields.
 
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -50,7 +50,7 @@ fn never_null<S: Serializer>(map: &Option<&BTreeMap<String, String>>, serializer
     }
 }
 
-/// Only native services show it.
+/// Present only for mesh-native services.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct ConnectView {
@@ -197,13 +197,13 @@ impl<'a> HealthView<'a> {
         HealthView { aggregated_status: status, service: Some(service), checks: Some(checks) }
     }
 
-    /// What is said of a service that does not exist.
+    /// Returns the view for a service that does not exist.
     pub fn unknown() -> HealthView<'a> {
         HealthView { aggregated_status: "critical", service: None, checks: None }
     }
 }
 
-/// A check without its type and with a definition that leaves nothing out.
+/// A check with an empty type and every definition field present.
 struct CheckView<'a>(&'a HealthCheck);
 
 impl Serialize for CheckView<'_> {
@@ -228,7 +228,7 @@ impl Serialize for CheckView<'_> {
     }
 }
 
-/// Agent checks have no definition in answers; here its fields are written all the same.
+/// Returns a definition with every field at its zero value, since agent checks expose none.
 fn empty_definition() -> Value {
     json!({
         "Interval": "0s", "Timeout": "0s", "DeregisterCriticalServiceAfter": "0s", "HTTP": "", "Header": null,

@@ -1,13 +1,14 @@
-//! The tables of all request bodies: fields, types, aliases (`spec/http-api.md` 1.5 and the endpoint sections).
+//! Schemas of the request bodies: fields, types and aliases (`spec/http-api.md` 1.5 and the
+//! endpoint sections).
 
 use super::shape::{Field, FieldType, HEADERS, Shape, TEXT_MAP, TEXTS, alias, field};
 
-/// A type whose fields Go decodes in place.
+/// Describes a struct that Go decodes with its default unmarshaler.
 pub const fn plain(name: &'static str, go_type: &'static str, fields: &'static [&'static [Field]]) -> Shape {
     Shape { name, go_type, custom: false, lenient: false, fill: false, fields }
 }
 
-/// A type that decodes itself.
+/// Describes a struct with a custom Go unmarshaler.
 const fn custom(go_type: &'static str, fields: &'static [&'static [Field]]) -> Shape {
     Shape { name: "", go_type, custom: true, lenient: false, fill: false, fields }
 }
@@ -26,7 +27,7 @@ static WEIGHTS: Shape = Shape {
 static LOCALITY: Shape =
     plain("Locality", "structs.Locality", &[&[field("Region", FieldType::Text), field("Zone", FieldType::Text)]]);
 
-/// What all definitions of a runnable check share.
+/// Fields shared by all definitions of a runnable check.
 const RUNNABLE: &[Field] = &[
     field("Name", FieldType::Text),
     field("Notes", FieldType::Text),
@@ -170,7 +171,7 @@ static PROXY: Shape = custom(
     ]],
 );
 
-/// `Connect` of an agent's service definition: the sidecar is a definition of its own.
+/// `Connect` in an agent service definition, where the sidecar is a nested definition.
 static DEFINITION_CONNECT: Shape = Shape {
     lenient: true,
     ..custom(
@@ -228,7 +229,7 @@ pub static TOKEN_UPDATE: Shape = plain("AgentToken", "api.AgentToken", &[&[field
 /// The raft indexes of a row.
 pub const INDEXES: &[Field] = &[field("CreateIndex", FieldType::Uint), field("ModifyIndex", FieldType::Uint)];
 
-/// What service rows of the catalog and of transactions share.
+/// Fields shared by service rows in catalog and transaction requests.
 const SERVICE_ROW: &[Field] = &[
     field("Kind", FieldType::Named("structs.ServiceKind")),
     field("ID", FieldType::Text),

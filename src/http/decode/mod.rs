@@ -1,5 +1,5 @@
-//! Request bodies: one JSON value, held against the table of its type, then read into the domain struct
-//! (`spec/http-api.md` 1.5).
+//! Go-compatible decoding of request bodies: parses one JSON value, validates it against a schema,
+//! then deserializes it into the domain struct (`spec/http-api.md` 1.5).
 
 pub mod bodies;
 pub mod scan;
@@ -9,10 +9,10 @@ pub use scan::{TOO_DEEP, TOO_MANY};
 use serde::de::DeserializeOwned;
 use shape::FieldType;
 
-/// Reads a body of the given type. `null` gives the type's default.
+/// Decodes a body of the given type. `null` yields the type's default.
 ///
 /// # Errors
-/// The reason in Go's words; the caller puts its prefix in front.
+/// Returns Go's error message, to which the caller adds its prefix.
 pub fn decode<T: DeserializeOwned + Default>(body: &[u8], kind: &FieldType) -> Result<T, String> {
     match shape::fit(scan::scan(body)?, kind)? {
         None => Ok(T::default()),

@@ -1,16 +1,16 @@
-//! The syntax of a request body: bytes to a tree, with the words of Go's JSON scanner when they are not JSON
+//! A JSON parser for request bodies, with the syntax errors of Go's JSON scanner
 //! (`spec/http-api.md` 1.5).
 
 use std::borrow::Cow;
 use tribune_types::bounds::{DOCUMENT_DEPTH, DOCUMENT_VALUES};
 
-/// What is said of nesting beyond [`DOCUMENT_DEPTH`].
+/// The error for nesting deeper than [`DOCUMENT_DEPTH`].
 pub const TOO_DEEP: &str = "exceeded max depth";
 
-/// What is said of more than [`DOCUMENT_VALUES`].
+/// The error for more than [`DOCUMENT_VALUES`] values.
 pub const TOO_MANY: &str = "exceeded max number of values";
 
-/// A JSON value as it stands in the body; numbers keep their text.
+/// A parsed JSON value. Numbers retain their source text.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json<'a> {
     /// `null`
@@ -19,7 +19,7 @@ pub enum Json<'a> {
     Bool(bool),
     /// A number.
     Number(&'a str),
-    /// A string without its escapes.
+    /// An unescaped string.
     Text(Cow<'a, str>),
     /// An array.
     List(Vec<Json<'a>>),
@@ -28,7 +28,7 @@ pub enum Json<'a> {
 }
 
 impl Json<'_> {
-    /// Go's word for the kind of value in type errors.
+    /// Returns Go's name for this kind of value in type errors.
     pub fn word(&self) -> &'static str {
         match self {
             Json::Null => "null",
@@ -41,10 +41,11 @@ impl Json<'_> {
     }
 }
 
-/// Reads one value; bytes after it are ignored.
+/// Parses one value and ignores any trailing bytes.
 ///
 /// # Errors
-/// `EOF` for an empty body, `unexpected EOF`, `invalid character ...`, [`TOO_DEEP`], [`TOO_MANY`].
+/// Returns `EOF` for an empty body, `unexpected EOF`, `invalid character ...`, [`TOO_DEEP`] or
+/// [`TOO_MANY`].
 pub fn scan(body: &[u8]) -> Result<Json<'_>, String> {
     let mut scanner = Scanner { bytes: body, at: 0, depth: 0, values: 0 };
     scanner.skip_space();
@@ -68,18 +69,18 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The next byte that is not white space, not consumed.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> Result<u8, String> {
         self.skip_space();
         self.byte()
     }
 
-    /// The next byte, not consumed.
+    /// Returns the next byte without consuming it.
     fn byte(&self) -> Result<u8, String> {
         self.bytes.get(self.at).copied().ok_or_else(|| "unexpected EOF".into())
     }
 
-    /// Go's complaint about the byte at hand.
+    /// Returns Go's syntax error for the current byte.
     fn invalid<T>(&self, context: &str) -> Result<T, String> {
         let byte = self.byte()?;
         Err(format!("invalid character {} {context}", quote(byte)))
@@ -204,7 +205,7 @@ impl<'a> Scanner<'a> {
         Ok(Json::Number(text))
     }
 
-    /// A string; the opening quote is at hand.
+    /// Parses a string, starting at its opening quote.
     fn string(&mut self) -> Result<Cow<'a, str>, String> {
         self.at += 1;
         let start = self.at;
@@ -241,7 +242,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// What follows a backslash.
+    /// Parses the escape sequence after a backslash.
     fn escape(&mut self) -> Result<char, String> {
         let character = match self.byte()? {
             b'b' => '\u{8}',
@@ -272,8 +273,8 @@ impl<'a> Scanner<'a> {
         Ok(code)
     }
 
-    /// The four digits of `\u`, and its second half when it is one of a surrogate pair. Halves that are alone become
-    /// U+FFFD.
+    /// Parses the digits of a `\u` escape, including the second half of a surrogate pair. Lone
+    /// surrogates become U+FFFD.
     fn unicode_escape(&mut self) -> Result<char, String> {
         let first = self.hex4()?;
         if (0xd800..0xdc00).contains(&first) && self.bytes[self.at..].starts_with(b"\\u") {
@@ -290,7 +291,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// A byte as Go quotes it in syntax errors.
+/// Quotes a byte as Go does in syntax errors.
 fn quote(byte: u8) -> String {
     let inner = match byte {
         b'\'' => "\\'".into(),

@@ -1,5 +1,5 @@
-//! What a body may contain, as tables, and the walk that holds a body against its table (`spec/http-api.md` 1.5):
-//! keys without case, aliases, unknown fields, nulls, durations, and Go's words for values of the wrong type.
+//! Request body schemas and their validation (`spec/http-api.md` 1.5). Reproduces Go's handling of
+//! case-insensitive keys, aliases, unknown fields, nulls, durations and type errors.
 
 use super::scan::{Json, TOO_MANY};
 use serde_json::{Map, Value};
@@ -13,7 +13,7 @@ pub use tribune_types::go_quote;
 pub enum FieldType {
     /// A string.
     Text,
-    /// A string whose Go type has a name of its own.
+    /// A string with a named Go type.
     Named(&'static str),
     /// A bool.
     Bool,
@@ -23,21 +23,21 @@ pub enum FieldType {
     Uint,
     /// A float.
     Float,
-    /// Text such as `10s`, or a number of nanoseconds; becomes the number. Other values are ignored.
+    /// A string such as `10s` or a number, converted to nanoseconds. Other values are ignored.
     Duration,
     /// Bytes in base64.
     Base64,
-    /// Anything, kept with sorted keys.
+    /// Any value. Object keys are sorted.
     Any,
-    /// An object of anything.
+    /// An object with arbitrary values.
     AnyMap,
-    /// Anything, dropped.
+    /// Any value, which is discarded.
     Ignored,
     /// An array, and its Go type.
     List(&'static FieldType, &'static str),
-    /// An object with free keys, and its Go type.
+    /// An object with arbitrary keys, and its Go type.
     Map(&'static FieldType, &'static str),
-    /// An object with the fields of a table.
+    /// An object with a fixed schema.
     Object(&'static Shape),
 }
 
@@ -51,32 +51,33 @@ pub const HEADERS: FieldType = FieldType::Map(&TEXTS, "map[string][]string");
 /// A field of an object.
 #[derive(Debug)]
 pub struct Field {
-    /// Canonical key; matched without case.
+    /// The canonical key, matched case-insensitively.
     pub name: &'static str,
-    /// Type.
+    /// The value's type.
     pub kind: FieldType,
     /// Other keys for it. The canonical key wins when both are non-zero.
     pub aliases: &'static [&'static str],
 }
 
-/// A field without aliases.
+/// Describes a field without aliases.
 pub const fn field(name: &'static str, kind: FieldType) -> Field {
     Field { name, kind, aliases: &[] }
 }
 
-/// A field with aliases.
+/// Describes a field with aliases.
 pub const fn alias(name: &'static str, kind: FieldType, aliases: &'static [&'static str]) -> Field {
     Field { name, kind, aliases }
 }
 
-/// An object type.
+/// The schema of an object.
 #[derive(Debug)]
 pub struct Shape {
-    /// Name of the Go struct in errors about its fields; empty for those that decode themselves.
+    /// The Go struct name in field errors. Empty for types with a custom unmarshaler.
     pub name: &'static str,
     /// Go type in errors about the object itself.
     pub go_type: &'static str,
-    /// The type decodes itself: errors inside are reported at the field that holds it.
+    /// The type has a custom Go unmarshaler, so inner errors are reported at the field that holds
+    /// it.
     pub custom: bool,
     /// Unknown keys are ignored.
     pub lenient: bool,
@@ -100,16 +101,16 @@ impl Shape {
     }
 }
 
-/// Where the walk is, for errors.
+/// The current position in the document, for error messages.
 #[derive(Default)]
 struct FieldPath {
     /// Go struct whose field is being read.
     owner: &'static str,
     /// Fields from the root.
     path: Vec<&'static str>,
-    /// Inside a type that decodes itself: the path stays as it is.
+    /// Set inside a type with a custom unmarshaler, where the path is not extended.
     frozen: bool,
-    /// Objects so far that will become structs.
+    /// Number of objects so far that will become structs.
     structs: usize,
 }
 
@@ -123,10 +124,10 @@ impl FieldPath {
     }
 }
 
-/// Holds a body against the type of its root. `None` is a `null` body.
+/// Validates and normalizes a body against its schema. Returns `None` for a `null` body.
 ///
 /// # Errors
-/// The first thing that does not fit, in Go's words.
+/// Returns Go's error message for the first mismatch.
 pub fn fit(json: Json<'_>, kind: &FieldType) -> Result<Option<Value>, String> {
     walk(json, kind, &mut FieldPath::default())
 }
@@ -185,7 +186,7 @@ fn go_type(kind: &FieldType) -> &'static str {
     }
 }
 
-/// What `null` is inside a list or map; `None` where it is left out.
+/// Returns the value that replaces `null` in a list or map, or `None` to drop it.
 fn zero(kind: &FieldType) -> Option<Value> {
     match kind {
         FieldType::Text | FieldType::Named(_) => Some(Value::String(String::new())),
@@ -272,7 +273,7 @@ fn object(
     Ok(Value::Object(values))
 }
 
-/// The field's type, or the type of its items, reads itself from the bytes.
+/// Returns whether the type, or its item type, has a custom Go unmarshaler.
 fn decodes_itself(kind: &FieldType) -> bool {
     match kind {
         FieldType::Object(shape) => shape.custom,
@@ -292,7 +293,7 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// An opaque value; keys sorted, as Go's maps come out again.
+/// Converts an opaque value, sorting keys as Go does when it encodes a map.
 fn any(json: Json<'_>, path: &FieldPath) -> Result<Value, String> {
     Ok(match json {
         Json::Null => Value::Null,
