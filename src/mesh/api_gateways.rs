@@ -1,5 +1,6 @@
-//! Binding routes to the ports of API gateways (`spec/mesh.md` 2.11). The leader asks after each change what is to be written: one
-//! `bound-api-gateway` for each gateway, and on gateways and routes what became of them.
+//! API gateway controller: binds routes to listeners (`spec/mesh.md` 2.11). After each change the
+//! leader calls [`bind`] to get the entries to write: one `bound-api-gateway` per gateway, and the
+//! status of each gateway and route.
 
 use crate::chain::{Request, compile};
 use crate::entries::api_gateway::*;
@@ -12,10 +13,10 @@ use std::sync::Arc;
 use tribune_types::name::{folded, is_same};
 use tribune_types::{Timestamp, go_quote};
 
-/// Why something is not as it should be: a word for programs, and a text.
+/// The reason code and message of a failed condition.
 type Refusal = (&'static str, String);
 
-/// A route of either kind.
+/// An HTTP or TCP route.
 struct Route<'a> {
     entry: &'a ConfigEntry,
     parents: &'a [Reference],
@@ -43,7 +44,7 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Why it leads nowhere.
+    /// Returns the reason why the route cannot be accepted, if any.
     fn refusal(&self, entries: &dyn Entries) -> Option<Refusal> {
         if self.services.is_empty() {
             return Some(("NoUpstreamServicesTargeted", "route must target at least one upstream service".into()));
@@ -53,7 +54,7 @@ impl<'a> Route<'a> {
             let why = match compile(entries, &request) {
                 Ok(chain) if is_http(&chain.protocol) == (self.protocol == "http") => return None,
                 Ok(chain) => format!(
-                    "service {} has protocol {}, which is not that of the route",
+                    "service {} has protocol {}, which does not match the route's protocol",
                     go_quote(service),
                     go_quote(&chain.protocol)
                 ),
@@ -63,13 +64,13 @@ impl<'a> Route<'a> {
         })
     }
 
-    /// A port of this name takes requests for some of the route's.
+    /// Returns whether a listener with this hostname matches any of the route's hostnames.
     fn fits_host(&self, port: &str) -> bool {
         port.is_empty() || self.hostnames.is_empty() || self.hostnames.iter().any(|name| covers(port, name))
     }
 }
 
-/// A host of a port, which may begin with `*`, has this name too.
+/// Returns whether a listener hostname, which may start with `*`, matches `name`.
 pub fn covers(pattern: &str, name: &str) -> bool {
     match pattern.strip_prefix('*') {
         Some(end) => name.len() > end.len() && name.to_lowercase().ends_with(&end.to_lowercase()),
@@ -77,14 +78,14 @@ pub fn covers(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// A gateway with what is bound to it so far.
+/// A gateway and the routes bound to it so far.
 struct Gateway<'a> {
     entry: &'a ConfigEntry,
     listeners: &'a [ApiListener],
     bound: BoundApiGateway,
-    /// By port, why its certificates cannot be used.
+    /// The certificate error of each listener, if any.
     refusals: Vec<Option<Refusal>>,
-    /// Ports that more than one route wants, which takes one alone.
+    /// Indexes of the TCP listeners that more than one route tried to bind to.
     conflicts: BTreeSet<usize>,
 }
 
@@ -109,7 +110,7 @@ impl<'a> Gateway<'a> {
         Some(Gateway { entry, listeners, bound, refusals, conflicts: BTreeSet::new() })
     }
 
-    /// Binds a route to the ports that one of its parents names.
+    /// Binds a route to the listeners that `parent` selects.
     fn bind(&mut self, route: &Route<'_>, parent: &Reference) -> Result<(), Refusal> {
         let mut is_bound = false;
         let mut why = "no listener has this name and protocol";
@@ -119,13 +120,13 @@ impl<'a> Gateway<'a> {
                 continue;
             }
             let routes = &mut self.bound.listeners[at].routes;
-            // without its certificate a port would be open to anybody
+            // Without its certificate the listener would serve plaintext.
             if self.refusals[at].is_some() {
                 why = "the certificates of the listener cannot be used";
             } else if !route.fits_host(&listener.hostname) {
-                why = "the listener is for other hosts";
+                why = "the listener hostname does not match the route";
             } else if route.protocol == "tcp" && !routes.is_empty() {
-                why = "the listener has another route, and takes one alone";
+                why = "the TCP listener already has a route";
                 self.conflicts.insert(at);
             } else {
                 if !routes.contains(&route.reference()) {
@@ -183,7 +184,7 @@ impl<'a> Gateway<'a> {
     }
 }
 
-/// Something that holds, or does not for a reason.
+/// Builds a condition that is `True` unless there is a failure.
 fn condition(kind: &str, refusal: Option<Refusal>, good: &str, resource: Option<Reference>) -> Condition {
     let (status, reason, message) = match refusal {
         Some((reason, message)) => ("False", reason, message),
@@ -193,7 +194,8 @@ fn condition(kind: &str, refusal: Option<Refusal>, good: &str, resource: Option<
     Condition { kind, status, reason, message, resource, ..Condition::default() }
 }
 
-/// What is to be written so that an entry says this; nothing when it does. What does not change keeps its time.
+/// Returns the entry with these conditions, or `None` if it already has them. Unchanged conditions
+/// keep their transition time.
 fn with_status(entry: &ConfigEntry, mut conditions: Vec<Condition>, now: Timestamp) -> Option<ConfigEntry> {
     let before = &entry.status()?.conditions;
     for condition in &mut conditions {
@@ -209,7 +211,8 @@ fn with_status(entry: &ConfigEntry, mut conditions: Vec<Condition>, now: Timesta
     Some(entry)
 }
 
-/// What the leader must write for all routes to be bound as entries say: nothing when they are.
+/// Returns the writes that bring bindings and statuses up to date. The list is empty if they
+/// already are.
 pub fn bind(entries: &dyn Entries, now: Timestamp) -> Vec<(ConfigEntryOp, ConfigEntry)> {
     let gateways = entries.of_kind(Kind::ApiGateway);
     let routes: Vec<Arc<ConfigEntry>> =
@@ -256,14 +259,14 @@ mod tests {
     use crate::gateways::tests::set;
     use serde_json::{Value, json};
 
-    /// Writes what is to be written until nothing is left, and gives the entries.
+    /// Applies the writes from `bind` until there are none left, and returns the entries.
     fn settled(mut entries: Vec<Arc<ConfigEntry>>) -> Vec<Arc<ConfigEntry>> {
         for round in 1.. {
             let changes = bind(&entries, Timestamp::now());
             if changes.is_empty() {
                 break;
             }
-            assert!(round < 3, "it does not come to rest");
+            assert!(round < 3, "binding does not converge");
             for (op, entry) in changes {
                 entries.retain(|old| old.kind() != entry.kind() || old.name() != entry.name());
                 if op == ConfigEntryOp::UpsertWithStatusCas {
@@ -279,7 +282,7 @@ mod tests {
         found.expect(name).to_json()
     }
 
-    /// Type, status and reason of all conditions.
+    /// Returns the type, status and reason of each condition.
     fn conditions(entry: &Value) -> Vec<String> {
         let one =
             |one: &Value| ["Type", "Status", "Reason"].map(|name| one[name].as_str().unwrap_or_default()).join(" ");

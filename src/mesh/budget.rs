@@ -97,7 +97,7 @@ pub fn is_costly(entry: &ConfigEntry) -> bool {
 /// Checks the limits of a single entry. Call it before [`ConfigEntry::check`], which compiles every regular expression.
 ///
 /// # Errors
-/// The limit that the entry exceeds.
+/// Returns the limit that the entry exceeds.
 pub fn check(entry: &ConfigEntry) -> Result<(), Exceeded> {
     check_repeated(entry)?;
     check_patterns(&patterns(entry), filters(entry).map(tribune_filter::pattern_count).sum())
@@ -106,7 +106,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), Exceeded> {
 /// Checks the regular expressions of one intention.
 ///
 /// # Errors
-/// The limit that they exceed.
+/// Returns the limit that they exceed.
 pub fn check_source(source: &Source) -> Result<(), Exceeded> {
     check_patterns(&source_patterns(source).collect::<Vec<_>>(), 0)
 }
@@ -115,7 +115,7 @@ pub fn check_source(source: &Source) -> Result<(), Exceeded> {
 /// has too many.
 ///
 /// # Errors
-/// The limit that the entry exceeds.
+/// Returns the limit that the entry exceeds.
 pub fn check_added_source(entry: &ConfigEntry, source: &Source) -> Result<(), Exceeded> {
     if source_patterns(source).next().is_some() { check(entry) } else { check_repeated(entry) }
 }

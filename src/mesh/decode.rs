@@ -1,5 +1,6 @@
-//! Reading what people write: keys in both spellings, text for numbers, one object for a list of one. The result has the
-//! names and types of the tables in [`shape`](super::shape), or says what does not fit (`spec/mesh.md` 1).
+//! Lenient decoding of user input. Keys may be CamelCase or snake_case, numbers may be strings, and
+//! a single object may replace a one-element list. The result has the names and types of the
+//! schemas in [`shape`](super::shape); otherwise the error lists the mismatches (`spec/mesh.md` 1).
 
 use super::shape::{Field, Shape};
 use base64::Engine;
@@ -14,29 +15,29 @@ const MAX_REPORTED: usize = 100;
 /// Maximum number of characters of a map key in an error. The path of every value below the key repeats it.
 const MAX_KEY_CHARS: usize = 256;
 
-/// What does not fit.
+/// The mismatches found while decoding.
 #[derive(Default)]
 struct Report {
-    /// Keys that nothing has.
+    /// Keys that are not in the schema.
     unknown: Vec<String>,
     /// Values of the wrong type.
     wrong: Vec<String>,
 }
 
-/// Fits an object to a table.
+/// Coerces a value to a schema.
 ///
 /// # Errors
-/// All values that do not fit, or all keys that are unknown.
+/// Returns an error that lists the invalid values or, if there are none, the unknown keys.
 pub fn fit(value: Value, shape: &'static Shape) -> Result<Value, String> {
     let (fitted, unknown) = fit_known(value, shape)?;
     let unknown: Vec<String> = unknown.iter().filter_map(|key| refusal(key)).collect();
     error_list(&unknown).map_or(Ok(fitted), Err)
 }
 
-/// Fits an object to a table, and gives the unknown keys beside it.
+/// Coerces a value to a schema and also returns the unknown keys.
 ///
 /// # Errors
-/// All values that do not fit.
+/// Returns an error that lists the invalid values.
 pub fn fit_known(value: Value, shape: &'static Shape) -> Result<(Value, Vec<String>), String> {
     let mut report = Report::default();
     let fitted = report.value(value, shape, "");
@@ -47,7 +48,8 @@ pub fn fit_known(value: Value, shape: &'static Shape) -> Result<(Value, Vec<Stri
     Ok((fitted, report.unknown))
 }
 
-/// Why an unknown key is refused; indexes may stand anywhere.
+/// Returns the error for an unknown key, or `None` for the kind and the indexes, which every entry
+/// accepts.
 fn refusal(key: &str) -> Option<String> {
     let lower = key.to_lowercase();
     let why = match key {
@@ -63,7 +65,7 @@ impl Report {
     fn value(&mut self, value: Value, shape: &'static Shape, path: &str) -> Value {
         let value = match value {
             Value::Null => return Value::Null,
-            // one block of HCL is a list
+            // HCL parses a single block as a list.
             Value::Array(mut list) if list.len() == 1 && !matches!(shape, Shape::List(_) | Shape::Any) => {
                 list.pop().unwrap_or_default()
             }
@@ -109,7 +111,7 @@ impl Report {
             single => vec![single],
         };
         let fitted = values.into_iter().enumerate().map(|(at, value)| match (value, item) {
-            // blocks within a list are flattened again
+            // Unwrap HCL blocks inside a list too.
             (Value::Array(mut inner), Shape::Object(_)) if inner.len() == 1 => {
                 self.value(inner.pop().unwrap_or_default(), item, &format!("{path}[{at}]"))
             }
@@ -140,9 +142,9 @@ impl Report {
         for (key, value) in given {
             let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
             match find(fields, &key) {
-                // as if it were not there
+                // Treat null as absent.
                 Some(_) if value.is_null() => {}
-                // the name itself wins over its other spelling
+                // The canonical name takes precedence over the alias.
                 Some((field, exact)) if exact || !fitted.contains_key(field.name) => {
                     let inner = if path.is_empty() { field.name.to_owned() } else { format!("{path}.{}", field.name) };
                     fitted.insert(field.name.to_owned(), self.value(value, field.shape, &inner));
@@ -167,17 +169,17 @@ impl Report {
     }
 }
 
-/// The field of a key, and whether the key is its name.
+/// Returns the field for a key, and whether the key is its canonical name rather than its alias.
 fn find(fields: &'static [Field], key: &str) -> Option<(&'static Field, bool)> {
     let named = fields.iter().find(|field| field.name.eq_ignore_ascii_case(key)).map(|field| (field, true));
     named.or_else(|| fields.iter().find(|field| field.alias.eq_ignore_ascii_case(key)).map(|field| (field, false)))
 }
 
-/// Why a single value does not fit.
+/// The reason why a value cannot be coerced.
 enum Wrong {
-    /// It is of another type than this one.
+    /// The value does not have the named type.
     Type(&'static str),
-    /// It cannot be read as this, for that reason.
+    /// The value cannot be parsed as the named type, for the given reason.
     Text(&'static str, String),
 }
 
@@ -207,7 +209,7 @@ fn parsing(function: &str, text: &str, why: &str) -> String {
     format!("strconv.{function}: parsing {}: {why}", go_quote(text))
 }
 
-/// A whole number; the part behind the point is dropped, as the reference does.
+/// Coerces a value to an integer. Like Consul, it truncates fractions.
 fn integer(value: &Value) -> Result<i64, Wrong> {
     match value {
         Value::Number(number) => match (number.as_i64(), number.as_f64()) {
@@ -267,7 +269,7 @@ fn time(value: &Value) -> Result<Value, Wrong> {
     }
 }
 
-/// Free values: a list of one object stands for that object, since blocks of HCL look like that.
+/// Unwraps lists of one object in free-form values, because that is how HCL blocks are parsed.
 fn plain(value: Value) -> Value {
     match value {
         Value::Array(mut list) if list.len() == 1 && list[0].is_object() => plain(list.pop().unwrap_or_default()),
@@ -277,7 +279,7 @@ fn plain(value: Value) -> Value {
     }
 }
 
-/// Go's name of a value's type.
+/// Returns Go's name for the type of a value.
 fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "nil",
@@ -289,7 +291,7 @@ fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// A value as Go prints it.
+/// Formats a value the way Go prints it.
 fn shown(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".into(),

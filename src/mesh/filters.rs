@@ -1,4 +1,4 @@
-//! What a `?filter=` may name of service defaults and intentions.
+//! The fields of service defaults and intentions that `?filter=` can select.
 
 use crate::entries::ServiceDefaults;
 use crate::intention::Intention;

@@ -1,11 +1,12 @@
-//! Config entries as people write them, for `tribune_fuzzing`.
+//! Fuzz target for config entry parsing, called by `tribune_fuzzing`.
 
 use super::wire::{ConfigEntryOp, ConfigEntryRequest};
 use super::{ConfigEntry, graph};
 use std::sync::Arc;
 use tribune_types::msgpack;
 
-/// Reads an entry as JSON. A good one is the same after a way over the wire, and can stand alone or is refused for a reason.
+/// Parses an entry from JSON. A valid entry must survive an encoding round trip, and the graph
+/// check must not panic on it.
 pub fn entry(data: &[u8]) {
     let Ok(raw) = serde_json::from_slice(data) else { return };
     let Ok(mut entry) = ConfigEntry::read(raw) else { return };
@@ -15,8 +16,8 @@ pub fn entry(data: &[u8]) {
     }
     let request = ConfigEntryRequest::new(ConfigEntryOp::Upsert, entry.clone());
     if let Ok(bytes) = msgpack::to_vec(&request) {
-        let again: ConfigEntryRequest = msgpack::from_slice(&bytes).expect("what was written is read");
-        assert_eq!(again.entry, entry, "an entry changes on its way");
+        let again: ConfigEntryRequest = msgpack::from_slice(&bytes).expect("an encoded request decodes");
+        assert_eq!(again.entry, entry, "the round trip changed the entry");
     }
     let none: Vec<Arc<ConfigEntry>> = Vec::new();
     let written = Some(Arc::new(entry.clone()));

@@ -1,5 +1,5 @@
-//! Which services are behind a gateway (`spec/mesh.md` 14). The reference keeps a table of that; here it follows from entries
-//! and the catalog whenever somebody asks.
+//! Maps gateways to their services (`spec/mesh.md` 14). Consul stores this mapping in a table;
+//! Tribune derives it from config entries and the catalog on each query.
 
 use crate::entries::gateways::{IngressListener, IngressService, LinkedService};
 use crate::entries::parts::{WILDCARD, is_http};
@@ -9,20 +9,21 @@ use std::collections::BTreeMap;
 use tribune_types::mesh::{GatewayService, ServiceName};
 use tribune_types::name::{folded, is_same};
 
-/// What gateways must know of the catalog.
+/// The catalog queries needed to expand gateway wildcards.
 pub trait Catalog {
-    /// Names of the services that such a gateway means when it names all.
+    /// Returns the names of the services that `*` expands to for this gateway kind.
     fn all_behind(&self, gateway: Kind) -> Vec<String>;
-    /// This service is one of them.
+    /// Returns whether `*` includes the service for this gateway kind.
     fn is_behind(&self, gateway: Kind, service: &str) -> bool;
-    /// The service has instances.
+    /// Returns whether the service has instances.
     fn exists(&self, service: &str) -> bool;
 }
 
-/// Entries with services behind them. An API gateway has those that the leader has bound to it.
+/// The entry kinds that link services to gateways. For an API gateway, it is the entry with the
+/// leader's bindings.
 pub const KINDS: [Kind; 3] = [Kind::IngressGateway, Kind::TerminatingGateway, Kind::BoundApiGateway];
 
-/// Kind of the instances that such an entry is for.
+/// Returns the gateway kind that an entry of this kind configures.
 pub fn instance_kind(kind: Kind) -> Kind {
     if kind == Kind::BoundApiGateway { Kind::ApiGateway } else { kind }
 }
@@ -31,7 +32,7 @@ fn named(name: &str) -> ServiceName {
     ServiceName { name: name.to_owned() }
 }
 
-/// The services that an entry names, `*` as it stands.
+/// Returns the services that an entry lists, without expanding `*`.
 fn listed(entry: &ConfigEntry) -> Vec<GatewayService> {
     let row = |service: &str| GatewayService {
         gateway: named(entry.name()),
@@ -68,12 +69,13 @@ fn listed(entry: &ConfigEntry) -> Vec<GatewayService> {
     }
 }
 
-/// A way in takes services that speak as its port does.
+/// Returns whether a service has the protocol of an ingress listener. Other gateways accept any
+/// protocol.
 fn fits(entries: &dyn Entries, proxies: Option<&ProxyDefaults>, row: &GatewayService, service: &str) -> bool {
     row.protocol.is_empty() || row.protocol == protocol_of(entries, proxies, service)
 }
 
-/// Names of services outside of the mesh that entries describe.
+/// Returns the names of the external services defined by a `Destination` in `service-defaults`.
 fn destinations(entries: &dyn Entries) -> Vec<String> {
     let described = |entry: &ConfigEntry| {
         let defaults = ServiceDefaults::of(entry).filter(|defaults| defaults.destination.is_some());
@@ -82,8 +84,8 @@ fn destinations(entries: &dyn Entries) -> Vec<String> {
     entries.of_kind(Kind::ServiceDefaults).iter().filter_map(|entry| described(entry)).collect()
 }
 
-/// The services behind the gateway of an entry, by name and port. What is said about one of them counts more than what is said
-/// about all.
+/// Returns the services of a gateway entry, sorted by name and port. An explicit service takes
+/// precedence over the wildcard.
 fn behind(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigEntry) -> Vec<GatewayService> {
     let (all, single): (Vec<_>, Vec<_>) = listed(entry).into_iter().partition(|row| row.service.name == WILDCARD);
     let place = |row: &GatewayService| (folded(&row.service.name).into_owned(), row.port);
@@ -112,25 +114,25 @@ fn behind(entries: &dyn Entries, catalog: &dyn Catalog, entry: &ConfigEntry) -> 
     found
 }
 
-/// The services that entries name one by one, whether they are there or not.
+/// Returns the services that gateway entries list by name, whether or not they are registered.
 pub fn singled_out(entries: &dyn Entries) -> Vec<GatewayService> {
     let found = KINDS.iter().flat_map(|kind| entries.of_kind(*kind));
     found.flat_map(|entry| listed(&entry)).filter(|row| row.service.name != WILDCARD).collect()
 }
 
-/// The services behind a gateway.
+/// Returns the services of a gateway.
 pub fn services(entries: &dyn Entries, catalog: &dyn Catalog, gateway: &str) -> Vec<GatewayService> {
     let found = KINDS.iter().filter_map(|kind| entries.named(*kind, gateway));
     found.flat_map(|entry| behind(entries, catalog, &entry)).collect()
 }
 
-/// The services behind all gateways of these kinds.
+/// Returns the services of all gateways of these kinds.
 pub fn all_services(entries: &dyn Entries, catalog: &dyn Catalog, kinds: &[Kind]) -> Vec<GatewayService> {
     let found = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
     found.flat_map(|entry| behind(entries, catalog, &entry)).collect()
 }
 
-/// Names of the gateways of a kind that a service is behind.
+/// Returns the names of the gateways of one kind that serve a service.
 pub fn of_service(entries: &dyn Entries, catalog: &dyn Catalog, kind: Kind, service: &str) -> Vec<String> {
     let gateways = entries.of_kind(kind);
     if gateways.is_empty() {
@@ -147,7 +149,8 @@ pub fn of_service(entries: &dyn Entries, catalog: &dyn Catalog, kind: Kind, serv
     found.map(|entry| entry.name().to_owned()).collect()
 }
 
-/// What metrics call the traffic of a way into the mesh.
+/// Returns the protocol, `http` or `tcp`, under which metrics report an ingress or API gateway's
+/// traffic.
 pub fn protocol(entries: &dyn Entries, gateway: &str) -> &'static str {
     let ports: Vec<String> = match entries.named(Kind::IngressGateway, gateway).as_deref() {
         Some(ConfigEntry::IngressGateway(entry)) => entry.listeners.iter().map(|port| port.protocol.clone()).collect(),
@@ -165,7 +168,7 @@ pub(crate) mod tests {
     use serde_json::{Value, json};
     use std::sync::Arc;
 
-    /// Services, and whether they have endpoints in the mesh.
+    /// A catalog of service names, each with whether it has mesh endpoints.
     pub struct Known(pub Vec<(&'static str, bool)>);
 
     impl Catalog for Known {
@@ -189,7 +192,7 @@ pub(crate) mod tests {
         let read = |raw: Value| {
             let mut entry = ConfigEntry::read(raw).expect("an entry");
             entry.settle();
-            entry.check().expect("a good one");
+            entry.check().expect("a valid entry");
             Arc::new(entry)
         };
         entries.into_iter().map(read).collect()

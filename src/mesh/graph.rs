@@ -1,6 +1,7 @@
-//! Whether entries still fit together after a change: every chain that it may touch is compiled as it would be then
-//! (`spec/mesh.md` 1). The leader runs the check before it proposes a write. The state machine runs it only for log entries
-//! of older versions, and when the entries changed between the check and the write.
+//! Validation across config entries: compiles every discovery chain that a change may affect, as it
+//! would be after the change (`spec/mesh.md` 1). The leader runs the check before it proposes a
+//! write. The state machine runs it only for log entries of older versions, and when the entries
+//! changed between the check and the write.
 
 use crate::budget::Exceeded;
 use crate::chain::{Budget, Chain, Request, compile_within};
@@ -14,10 +15,10 @@ use tribune_types::go_quote;
 use tribune_types::name::{folded, is_same};
 use tribune_types::service::PERMISSIVE;
 
-/// Chains are compiled for some datacenter; which one it is makes no difference here.
+/// Placeholder datacenter for compiling chains. The result of the check does not depend on it.
 const DATACENTER: &str = "dc1";
 
-/// Kinds that make a chain of their own.
+/// The entry kinds that define a discovery chain.
 const CHAINS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 /// Maximum total size of the chains that one write compiles. It does not apply to `proxy-defaults`, which affects every chain.
@@ -48,17 +49,17 @@ impl Chains {
     }
 }
 
-/// What gateways and intentions need to know about a chain.
+/// The properties of a chain that gateways and intentions are validated against.
 struct Summary {
     protocol: String,
-    /// It has no router or splitter.
+    /// Whether the chain has no router or splitter.
     is_plain: bool,
 }
 
-/// Refuses a change after which entries contradict each other. `after.entry` is none when the one of this kind and name goes away.
+/// Checks that the entries are consistent after a change. `after.entry` is `None` for a deletion.
 ///
 /// # Errors
-/// The reference's words.
+/// Returns Consul's error message for the first conflict.
 pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
     let Proposed { entries, kind, name, .. } = *after;
     match after.entry.as_deref() {
@@ -75,7 +76,7 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
         }
         let chain = match chains.compile(after, &service) {
             Ok(chain) => chain,
-            // who changes something else is not to blame for a chain that was broken before
+            // A chain that was already broken must not block writes to other entries.
             Err(_) if !is_written(&service) && chains.compile(entries, &service).is_err() => continue,
             Err(why) => return Err(why),
         };
@@ -87,7 +88,7 @@ pub fn check(after: &Proposed<'_>, limits: Limits) -> Result<(), String> {
     affected.intentions.iter().try_for_each(|intentions| check_protocol(intentions, &compiled))
 }
 
-/// What the change of one entry asks of single others.
+/// Checks a written entry against the specific entries that it depends on or conflicts with.
 fn check_new(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
     let clash = |other: Kind| {
         if after.entries.named(other, after.name).is_none() {
@@ -122,7 +123,7 @@ fn check_new(after: &Proposed<'_>, entry: &ConfigEntry) -> Result<(), String> {
     }
 }
 
-/// What is still needed stays.
+/// Rejects the deletion of a JWT provider that an intention refers to.
 fn check_gone(after: &Proposed<'_>) -> Result<(), String> {
     if after.kind != Kind::JwtProvider || after.entries.named(after.kind, after.name).is_none() {
         return Ok(());
@@ -139,7 +140,8 @@ fn check_gone(after: &Proposed<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// A service may only be opened for connections without TLS where the mesh allows it. One that is open may stay so.
+/// Rejects enabling permissive mTLS unless the mesh entry allows it. An entry that is already
+/// permissive may remain so.
 fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), String> {
     let before = after.entries.named(after.kind, after.name);
     let was = match before.as_deref() {
@@ -157,18 +159,19 @@ fn check_mode(after: &Proposed<'_>, mode: &str) -> Result<(), String> {
     )
 }
 
-/// Names of all services with a chain of their own.
+/// Returns the names of all services that have a router, splitter or resolver.
 fn chain_names(entries: &dyn Entries) -> BTreeSet<String> {
     CHAINS.iter().flat_map(|kind| entries.of_kind(*kind)).map(|entry| entry.name().to_owned()).collect()
 }
 
-/// What a change may have a consequence for.
+/// The chains, gateways and intentions that a change may affect.
 #[derive(Default)]
 struct Affected {
     chains: BTreeSet<String>,
     ingress: Vec<IngressGateway>,
     intentions: Vec<ServiceIntentions>,
-    /// The gateway itself is written: its protocols must be those of the services.
+    /// Whether the gateway itself is being written, in which case its protocols must match those of
+    /// its services exactly.
     strict: bool,
 }
 
@@ -190,7 +193,7 @@ impl Affected {
                 affected.intentions = written.cloned().into_iter().collect();
             }
             Kind::ServiceDefaults | Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver => {
-                // also over several others: each may be what makes a chain too long or too wide
+                // Follow references transitively: any entry can make a chain too deep or too wide.
                 let mut todo = vec![after.name.to_owned()];
                 while let Some(name) = todo.pop() {
                     if affected.chains.contains(&name) {
@@ -219,7 +222,7 @@ impl Affected {
         }
     }
 
-    /// All services whose chains must be known.
+    /// Returns the services whose chains must be compiled.
     fn services(&self) -> BTreeSet<String> {
         let behind = self.ingress.iter().flat_map(|gateway| &gateway.listeners).flat_map(|listener| &listener.services);
         let behind = behind.map(|service| &service.name).filter(|name| *name != WILDCARD);
@@ -231,7 +234,7 @@ impl Affected {
         for listener in &gateway.listeners {
             for service in &listener.services {
                 let Some(chain) = chains.get(&service.name) else { continue };
-                // requests without a protocol can go through where nothing looks into them
+                // A TCP listener can carry any protocol if the chain needs no L7 routing.
                 let passes = !self.strict && listener.protocol == "tcp" && chain.is_plain;
                 if chain.protocol != listener.protocol && !passes {
                     return refuse(format!(
@@ -251,7 +254,7 @@ fn of_kind<T: Clone>(entries: &dyn Entries, kind: Kind, typed: fn(&ConfigEntry) 
     entries.of_kind(kind).iter().filter_map(|entry| typed(entry).cloned()).collect()
 }
 
-/// Only requests of HTTP can be decided about one by one.
+/// Rejects L7 permissions on a service whose protocol is not HTTP-based.
 fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Summary>) -> Result<(), String> {
     match chains.get(&intentions.name) {
         Some(chain) if !is_http(&chain.protocol) => refuse(format!(
@@ -263,7 +266,7 @@ fn check_protocol(intentions: &ServiceIntentions, chains: &BTreeMap<String, Summ
     }
 }
 
-/// Some peer may use the service.
+/// Returns whether the service is exported to any peer.
 fn is_exported(entries: &dyn Entries, service: &str) -> bool {
     let exports = entries.named(Kind::ExportedServices, "default");
     exports.as_deref().and_then(ExportedServices::of).is_some_and(|exports| {
@@ -271,7 +274,8 @@ fn is_exported(entries: &dyn Entries, service: &str) -> bool {
     })
 }
 
-/// What peers may use stays in this cluster, and connections that nobody looks into go where they went.
+/// Checks that the chain of an exported service stays within this cluster and, for a non-HTTP
+/// service, gains no new targets.
 fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<(), String> {
     let service = &chain.service_name;
     if !is_exported(after, service) {
@@ -296,7 +300,7 @@ fn check_export(after: &Proposed<'_>, chain: &Chain, chains: &Chains) -> Result<
     }
 }
 
-/// Targets that do not just answer in the place of others, with what their certificates say.
+/// Returns the non-failover targets, each with the service, datacenter and peer that identify it.
 fn own_targets(chain: &Chain) -> impl Iterator<Item = (&String, [&str; 3])> {
     let failovers = chain.nodes.values().filter_map(|node| node.resolver.as_ref()?.failover.as_ref());
     let aside: BTreeSet<&String> = failovers.flat_map(|failover| &failover.targets).collect();
@@ -304,7 +308,7 @@ fn own_targets(chain: &Chain) -> impl Iterator<Item = (&String, [&str; 3])> {
     own.map(|(id, target)| (id, [target.service.as_str(), &target.datacenter, &target.peer]))
 }
 
-/// Refuses entries behind an exported service that lead out of the cluster.
+/// Rejects resolvers in the chain of an exported service that point outside this cluster.
 fn check_export_safe(entries: &dyn Entries, service: &str) -> Result<(), String> {
     let contains = |what: &str| refuse(format!("peer exported service {} contains {what}", go_quote(service)));
     let (mut seen, mut todo) = (BTreeSet::new(), vec![service.to_owned()]);

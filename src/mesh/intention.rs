@@ -1,5 +1,6 @@
-//! Intentions: the sources of `service-intentions` one by one, as the older endpoints know them, and what they come to for two
-//! services (`spec/mesh.md` 8).
+//! Intentions as individual source-destination pairs: queries, evaluation, and the edits made
+//! through the intention API. They are stored as the sources of `service-intentions` entries
+//! (`spec/mesh.md` 8).
 
 use crate::entries::intentions::*;
 use crate::entries::parts::{META_VALUE, Meta, WILDCARD, all, meta_errors, refuse};
@@ -15,13 +16,13 @@ use tribune_types::requests::{replies, writes};
 use tribune_types::secret::hidden;
 use tribune_types::{Blob, Index, Timestamp, go_quote};
 
-/// The only namespace of this edition.
+/// The only namespace; others are a Consul Enterprise feature.
 const DEFAULT: &str = "default";
 
-/// The name in `[[partition/]namespace/]name`: this edition has one of each.
+/// Returns the name in `[[partition/]namespace/]name`.
 ///
 /// # Errors
-/// It belongs to another partition, namespace or cluster: the service of this name here is not the one that is meant.
+/// Returns an error if the input names a peer, or a partition or namespace other than `default`.
 pub fn plain_name(text: &str) -> Result<&str, &'static str> {
     if text.starts_with("peer:") {
         return Err("cannot specify a peer here");
@@ -38,39 +39,39 @@ pub fn plain_name(text: &str) -> Result<&str, &'static str> {
 }
 
 records! {
-    /// Who may call whom.
+    /// A rule that allows or denies traffic from a source service to a destination service.
     Intention {
-        /// When it was made by the older endpoints.
+        /// Creation time, if created through the legacy API.
         "CreatedAt" => created_at: Timestamp;
-        /// When it was last changed by the older endpoints.
+        /// Time of the last update through the legacy API.
         "UpdatedAt" => updated_at: Timestamp;
-        /// Its id, when it was made by the older endpoints.
+        /// ID, if created through the legacy API.
         "ID" => id: String;
-        /// For people.
+        /// Human-readable description.
         "Description" => description: String;
-        /// `default`.
+        /// Always `default`.
         "SourceNS" => source_ns: String, always;
-        /// The caller, or `*`.
+        /// Name of the source service, or `*`.
         "SourceName" => source_name: String, always;
-        /// `default`.
+        /// Always `default`.
         "DestinationNS" => destination_ns: String, always;
-        /// Who is called, or `*`.
+        /// Name of the destination service, or `*`.
         "DestinationName" => destination_name: String, always;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "SourcePartition" => source_partition: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "DestinationPartition" => destination_partition: String;
-        /// The peer that the caller belongs to.
+        /// Cluster peer that the source belongs to.
         "SourcePeer" => source_peer: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "SourceSamenessGroup" => source_sameness_group: String;
-        /// `consul`.
+        /// Always `consul`.
         "SourceType" => source_type: String, always;
         /// `allow` or `deny`; empty when there are permissions.
         "Action" => action: String;
-        /// What is decided request by request.
+        /// L7 permissions, evaluated per request.
         "Permissions" => permissions: Vec<Permission>;
-        /// Tokens that requests need.
+        /// JWT requirement for all requests.
         "JWT" => jwt: Option<JwtRequirement>;
         /// Not used.
         "DefaultAddr" => default_addr: String;
@@ -78,9 +79,9 @@ records! {
         "DefaultPort" => default_port: i64;
         /// Metadata.
         "Meta" => meta: Meta;
-        /// The higher, the earlier it counts.
+        /// Higher values are evaluated first.
         "Precedence" => precedence: i64, always;
-        /// Of the content, when it was made by the older endpoints.
+        /// Content hash, if created through the legacy API.
         "Hash" => hash: Blob;
         /// Raft index of the entry's insert.
         "CreateIndex" => create_index: Index, always;
@@ -88,53 +89,53 @@ records! {
         "ModifyIndex" => modify_index: Index, always;
     }
 
-    /// A change of one source of an entry, for the log.
+    /// A change to one source of an entry, as written to the Raft log.
     Mutation {
-        /// The source with this id.
+        /// Selects the source by legacy ID.
         "ID" => id: String;
-        /// The entry.
+        /// Destination, which is the name of the entry.
         "Destination" => destination: ServiceName;
-        /// The source of this name.
+        /// Selects the source by name.
         "Source" => source: ServiceName;
-        /// What it becomes.
+        /// New value of the source.
         "Value" => value: Option<Source>;
     }
 }
 
-/// What an [`IntentionRequest`] does.
+/// The operation of an [`IntentionRequest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum IntentionOp {
-    /// Nothing.
+    /// No operation.
     #[default]
     #[serde(rename = "")]
     Nothing,
-    /// Adds a source that gets an id.
+    /// Adds a source with a new legacy ID.
     Create,
-    /// Changes the source with an id.
+    /// Updates a source by legacy ID.
     Update,
-    /// Removes a source, by id or by name.
+    /// Removes a source by ID or by name.
     Delete,
     /// Adds or changes a source by name.
     Upsert,
 }
 
-/// A change of an intention.
+/// A request to change an intention.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionRequest {
     /// Target datacenter.
     pub datacenter: String,
-    /// What is to be done.
+    /// Operation to perform.
     pub op: IntentionOp,
-    /// The intention, from callers.
+    /// The intention, in requests from clients.
     pub intention: Option<Intention>,
-    /// What is done, in the log.
+    /// The change, in Raft log entries.
     pub mutation: Option<Mutation>,
     /// In the log: the index of the config entries against which the leader checked this change. Ignored in requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked_at: Option<tribune_types::Index>,
-    /// Secret of the caller.
+    /// ACL token of the caller.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
@@ -142,30 +143,30 @@ pub struct IntentionRequest {
 writes!(IntentionRequest);
 
 replies! {
-    /// Intentions.
+    /// A list of intentions.
     IndexedIntentions {
         /// The intentions.
         intentions: Vec<Intention>,
-        /// Where they are kept.
+        /// Source of the data.
         data_origin: String,
     }
-    /// Intentions about each of some names.
+    /// The intentions that match each name in a query.
     IndexedIntentionMatches {
         /// A list for each name.
         matches: Vec<Vec<Intention>>,
     }
 }
 
-/// What intentions come to.
+/// The result of an intention check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionQueryCheckResponse {
-    /// The call is allowed.
+    /// Whether the connection is allowed.
     pub allowed: bool,
 }
 
 impl Intention {
-    /// A source of an entry.
+    /// Builds the intention for one source of an entry.
     pub fn of(entry: &ServiceIntentions, source: &Source) -> Intention {
         let mut intention = Intention {
             created_at: source.legacy_create_time.unwrap_or_default(),
@@ -193,7 +194,7 @@ impl Intention {
         intention
     }
 
-    /// The reference's hash of its content.
+    /// Computes the content hash the way Consul does.
     fn digest(&self) -> Blob {
         let mut hash = blake2::Blake2b::<U32>::new();
         let texts = [&self.id, &self.description, &self.source_ns, &self.source_name, &self.destination_ns];
@@ -207,7 +208,8 @@ impl Intention {
         Blob::from(hash.finalize().to_vec())
     }
 
-    /// The source that it is in an entry; `legacy` ones have an id, times and no permissions.
+    /// Converts the intention to a source of an entry. A `legacy` source has an ID and timestamps,
+    /// and no permissions.
     pub fn source(&self, legacy: bool) -> Source {
         let source = Source {
             name: self.source_name.clone(),
@@ -230,10 +232,10 @@ impl Intention {
         }
     }
 
-    /// Refuses what the older endpoints do not take.
+    /// Validates an intention written through the legacy API.
     ///
     /// # Errors
-    /// All that is wrong, in the reference's words.
+    /// Returns all problems, with Consul's messages.
     pub fn check_legacy(&self) -> Result<(), String> {
         let mut errors = Vec::new();
         for (name, value) in [("SourceName", &self.source_name), ("DestinationName", &self.destination_name)] {
@@ -262,23 +264,25 @@ impl Intention {
         all(&errors)
     }
 
-    /// Its place among others: the most exact first, then by names.
+    /// Returns the sort key: highest precedence first, then by name.
     fn order(&self) -> (std::cmp::Reverse<i64>, &str, &str, &str) {
         (std::cmp::Reverse(self.precedence), &self.source_peer, &self.source_name, &self.destination_name)
     }
 
-    /// It is about calls of this service of the own cluster.
+    /// Returns whether the intention's source matches a service in the local cluster.
     pub fn is_from(&self, source: &str) -> bool {
         self.is_from_peer("", source)
     }
 
-    /// It is about calls of this service of a peer, or of the own cluster when that is empty.
+    /// Returns whether the intention's source matches a service of a peer. An empty peer means the
+    /// local cluster.
     pub fn is_from_peer(&self, peer: &str, source: &str) -> bool {
         self.source_peer == peer && (self.source_name == WILDCARD || is_same(&self.source_name, source))
     }
 }
 
-/// For logs and reasons: `default/web => default/db (Precedence: 9, Action: ALLOW)`.
+/// Formats as `default/web => default/db (Precedence: 9, Action: ALLOW)`, for logs and
+/// authorization reasons.
 impl std::fmt::Display for Intention {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if !self.source_peer.is_empty() {
@@ -307,36 +311,36 @@ fn of_entry(entry: &ConfigEntry) -> impl Iterator<Item = Intention> {
     entry.into_iter().flat_map(|entry| entry.sources.iter().map(|source| Intention::of(entry, source)))
 }
 
-/// All intentions in their order.
+/// Returns all intentions in precedence order.
 pub fn list(entries: &dyn Entries) -> Vec<Intention> {
     let entries = entries.of_kind(Kind::ServiceIntentions);
     sorted(entries.iter().flat_map(|entry| of_entry(entry)).collect())
 }
 
-/// Intentions about calls of a service, in their order.
+/// Returns the intentions that match a destination, in precedence order.
 pub fn to(entries: &dyn Entries, destination: &str) -> Vec<Intention> {
     let names = if destination == WILDCARD { vec![WILDCARD] } else { vec![destination, WILDCARD] };
     let entries = names.into_iter().filter_map(|name| entries.named(Kind::ServiceIntentions, name));
     sorted(entries.flat_map(|entry| of_entry(&entry).collect::<Vec<_>>()).collect())
 }
 
-/// Intentions about calls by a service, in their order.
+/// Returns the intentions that match a source, in precedence order.
 pub fn from(entries: &dyn Entries, source: &str) -> Vec<Intention> {
     let mut found = list(entries);
     found.retain(|intention| intention.is_from(source));
     found
 }
 
-/// The intention with an id.
+/// Returns the intention with a legacy ID.
 pub fn with_id(entries: &dyn Entries, id: &str) -> Option<Intention> {
     let of = |entry: &ConfigEntry| of_entry(entry).find(|intention| is_same(&intention.id, id));
     entries.of_kind(Kind::ServiceIntentions).iter().find_map(|entry| of(entry)).filter(|_| !id.is_empty())
 }
 
-/// The intention for exactly these names.
+/// Returns the intention with exactly this source and destination.
 ///
 /// # Errors
-/// A name is missing.
+/// Returns an error if either name is empty.
 pub fn exact(entries: &dyn Entries, names: &IntentionQueryExact) -> Result<Option<Intention>, String> {
     let IntentionQueryExact { source_name, destination_name, source_peer, .. } = names;
     let missing = [("SourceName", source_name), ("DestinationName", destination_name)];
@@ -347,15 +351,15 @@ pub fn exact(entries: &dyn Entries, names: &IntentionQueryExact) -> Result<Optio
     Ok(of_entry(&entry).find(|found| is_same(&found.source_name, source_name) && found.source_peer == *source_peer))
 }
 
-/// The intention that decides about a call, if any does.
+/// Returns the highest-precedence intention that matches a source and destination.
 pub fn deciding(entries: &dyn Entries, source: &str, destination: &str) -> Option<Intention> {
     to(entries, destination).into_iter().find(|intention| intention.is_from(source))
 }
 
-/// Adds to the sources of an entry one with an id.
+/// Adds a source with a legacy ID to an entry.
 ///
 /// # Errors
-/// The entry was written as a whole, or there is such a source.
+/// Returns an error if the entry was written as a config entry, or if the source already exists.
 pub fn create(
     stored: Option<&ServiceIntentions>,
     destination: &str,
@@ -366,10 +370,11 @@ pub fn create(
     settled(entry, true)
 }
 
-/// Replaces the source with an id.
+/// Replaces the source with a legacy ID.
 ///
 /// # Errors
-/// The entry was written as a whole, there is no such source, or there are two for one name then.
+/// Returns an error if the entry was written as a config entry, the ID is unknown, or the result
+/// has duplicate sources.
 pub fn update(stored: &ServiceIntentions, id: &str, mut source: Source) -> Result<ServiceIntentions, String> {
     let mut entry = editable(Some(stored))?.unwrap_or_default();
     let Some(old) = entry.sources.iter_mut().find(|old| old.legacy_id == id) else {
@@ -381,10 +386,11 @@ pub fn update(stored: &ServiceIntentions, id: &str, mut source: Source) -> Resul
     settled(entry, true)
 }
 
-/// Adds or replaces the source of a name. None of the others keeps an id: the older endpoints have no say any more.
+/// Adds or replaces a source by name. All sources lose their legacy IDs, so the legacy API can no
+/// longer edit the entry.
 ///
 /// # Errors
-/// The source contradicts itself.
+/// Returns an error if the source is invalid.
 pub fn upsert(
     stored: Option<&ServiceIntentions>,
     destination: &str,
@@ -399,7 +405,8 @@ pub fn upsert(
     settled(entry, false)
 }
 
-/// Removes a source; nothing is left of an entry without sources. What is wrong with the others keeps none from going away.
+/// Removes the matching sources. Returns `None` if none remain. The rest is not validated, so an
+/// invalid source cannot block a deletion.
 pub fn delete(stored: &ServiceIntentions, is_meant: impl Fn(&Source) -> bool) -> Option<ServiceIntentions> {
     let mut entry = stored.clone();
     entry.sources.retain(|source| !is_meant(source));
@@ -416,7 +423,8 @@ fn has_ids(entry: &ServiceIntentions) -> bool {
     entry.sources.iter().all(|source| !source.legacy_id.is_empty())
 }
 
-/// The older endpoints leave alone what was written as a whole.
+/// Returns a copy of the entry, or an error if it was written as a config entry, which the legacy
+/// API may not edit.
 fn editable(stored: Option<&ServiceIntentions>) -> Result<Option<ServiceIntentions>, String> {
     match stored {
         Some(entry) if !has_ids(entry) => refuse(format!(

@@ -1,25 +1,29 @@
-//! The model of the service mesh: settings that the servers keep, who may call whom, and where requests for a service go
-//! (`spec/mesh.md`).
+//! The service mesh model: config entries, intentions and discovery chains (`spec/mesh.md`).
 //!
-//! Everything here is a function of its arguments: no sockets, no clock, no tables. The state machine stores entries and asks
-//! this room whether they fit together; servers answer from it, commands read files with it, proxies follow what it computes.
+//! A [`ConfigEntry`] is one piece of mesh configuration, and [`Entries`] gives read access to a set
+//! of them. [`chain::compile`] turns a set into the discovery chain of a service, and
+//! [`graph::check`] validates a change against the rest of the set. [`proxy_state::ProxyState`] is
+//! the complete configuration of one proxy.
 //!
-//! | file | what it holds |
+//! The crate does no I/O and stores nothing. The state machine, the servers, the CLI and the proxies
+//! all call into it.
+//!
+//! | module | contents |
 //! |---|---|
-//! | `entries` | the kinds of config entries, one file a family: their fields, defaults and checks |
-//! | `filters` | what filters may name |
-//! | `shape`, `decode` | the tables that entries are made of, and the reading of what people write by them |
-//! | `set` | where entries are read from: any set of them, also one with a change that is yet to come |
-//! | `api_gateways` | which routes are bound to which ports of API gateways, and what is said of that |
+//! | `entries` | the config entry kinds: fields, defaults and validation |
+//! | `filters` | the fields that filter expressions can select |
+//! | `shape`, `decode` | entry schemas, and lenient decoding of user input |
+//! | `set` | read access to a set of entries, optionally with a proposed change |
+//! | `api_gateways` | binding of routes to API gateway listeners, and their status |
 //! | `budget` | limits on what an entry expands to: regular expressions, repeated fields, discovery chains |
-//! | `chain` | where requests for a service go, compiled from a set |
-//! | `graph` | whether entries still fit together after a change |
-//! | `gateways` | which services are behind a gateway |
-//! | `topology` | who calls a service, and whom it calls |
-//! | `intention` | who may call whom: sources of entries one by one, and what they come to |
-//! | `resolve` | what entries say about a proxy or a service, and its merging into registrations |
-//! | `wire` | entries on the wire and in snapshots |
-//! | `proxy_state` | what a proxy is told: identity, listeners, rules, routes, clusters |
+//! | `chain` | the discovery chain compiler |
+//! | `graph` | validation across entries |
+//! | `gateways` | the services of each gateway |
+//! | `topology` | the upstreams and downstreams of a service |
+//! | `intention` | intention queries, evaluation and edits |
+//! | `resolve` | central service configuration, and merging it into registrations |
+//! | `wire` | the encoding of entries for RPC and snapshots |
+//! | `proxy_state` | proxy configuration: identity, listeners, RBAC rules, routes, clusters |
 
 pub mod api_gateways;
 pub mod budget;

@@ -1,6 +1,8 @@
-//! All that a proxy of the mesh is told: who it is, where it listens, who may come in, where connections and requests go.
+//! The complete configuration of one proxy: its mTLS identity, listeners, RBAC rules, routes and
+//! clusters. Both the built-in proxy and the xDS server consume it.
 //!
-//! A change is a new [`ProxyState`]. Parts that did not change keep their `Arc`, so that a reader sees at a glance what did.
+//! Every change produces a new [`ProxyState`]. Unchanged parts keep their `Arc`, so consumers can
+//! detect changes by pointer comparison.
 
 use crate::entries::intentions::JwtRequirement;
 use crate::entries::{JwtProvider, MeshDefaults};
@@ -13,68 +15,73 @@ use tribune_filter::go_regex::compile_whole;
 use tribune_types::secret::hidden;
 use tribune_types::service::ConnectProxyConfig;
 
-/// Everything that one proxy is told.
+/// A snapshot of one proxy's configuration.
 #[derive(Clone, derive_more::Debug, Default, PartialEq)]
 pub struct ProxyState {
     /// The service kind of the registration, such as `connect-proxy`. It selects the Envoy extensions that apply.
     #[debug(skip)]
     pub kind: String,
-    /// Who it is; without it nobody is let in from the mesh and nobody of the mesh is dialled.
+    /// The mTLS identity. Without one, the proxy neither accepts nor makes mesh connections.
     pub identity: Option<Arc<Identity>>,
-    /// Where it listens.
+    /// Listeners to run.
     pub listeners: Vec<Arc<Listener>>,
-    /// Takes the connections that the system redirects here, for listeners without a socket of their own.
+    /// The transparent proxy listener. It dispatches redirected connections to listeners that have
+    /// no socket.
     pub outbound: Option<Outbound>,
-    /// Where connections and requests may go, by the name that routes give.
+    /// Upstream clusters, by the name that routes refer to.
     pub clusters: BTreeMap<String, Arc<Cluster>>,
-    /// What the entry for the mesh as a whole says of TLS between its proxies, and of how requests are read; none while there is no entry.
+    /// The `mesh` config entry, if any. It controls TLS between proxies and request normalization.
     pub mesh: Option<Arc<MeshDefaults>>,
-    /// Write a line for each connection and request.
+    /// Whether to log each connection and request.
     pub access_log: bool,
-    /// What the registration and the entries that it follows say, for what is about Envoy alone.
+    /// The registration's proxy settings merged with config entries, for features that only Envoy
+    /// supports.
     #[debug(skip)]
     pub settings: Arc<ConnectProxyConfig>,
 }
 
-/// Where the connections arrive that a program made to anywhere and the system redirected (`spec/mesh.md` 15.3).
+/// The outbound listener of a transparent proxy, to which the kernel redirects the application's
+/// connections (`spec/mesh.md` 15.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Outbound {
-    /// The socket.
+    /// Address to listen on.
     pub bind: SocketAddr,
-    /// Connections to addresses that no listener has go on to where they were meant for; else they are closed.
+    /// Whether connections that match no listener are forwarded to their original destination.
+    /// Otherwise they are closed.
     pub elsewhere: bool,
 }
 
-/// A certificate of the mesh, and whose certificates are trusted.
+/// A leaf certificate and the trusted CA roots.
 #[derive(Clone, derive_more::Debug, Default, PartialEq)]
 pub struct Identity {
-    /// The certificate and what leads from it to a root, PEM.
+    /// PEM-encoded leaf certificate and intermediates.
     pub chain: String,
-    /// Its key, PEM.
+    /// PEM-encoded private key.
     #[debug("{}", hidden(key))]
     pub key: String,
-    /// Roots in PEM by trust domain in lower case. A root vouches for identities of its own domain alone.
+    /// PEM-encoded roots by lowercase trust domain. A root is trusted only for identities in its
+    /// own domain.
     pub roots: BTreeMap<String, Vec<String>>,
 }
 
-/// A socket that is listened to.
+/// A listener with its access control and routes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listener {
-    /// Name in logs and metrics; no other listener has it.
+    /// Unique name, used in logs and metrics.
     pub name: String,
-    /// Where.
+    /// Where it accepts connections.
     pub bind: Bind,
-    /// Who the proxy is there, if not [`ProxyState::identity`]: a gateway stands for several services.
+    /// Overrides [`ProxyState::identity`]. A gateway uses this to represent several services.
     pub identity: Option<Arc<Identity>>,
-    /// Who is let in.
+    /// How clients are authenticated and authorized.
     pub accept: Accept,
-    /// What is spoken.
+    /// Application protocol.
     pub protocol: Protocol,
-    /// The first that matches decides. Connections that are not HTTP have no request, and take the first.
+    /// Routes; the first match wins. Non-HTTP connections always take the first route.
     pub routes: Vec<Route>,
-    /// Connections at a time; 0 for what the proxy allows anyway.
+    /// Maximum number of concurrent connections; 0 for the proxy's default.
     pub max_connections: usize,
-    /// Time for the TLS handshake.
+    /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
 }
 
@@ -83,78 +90,82 @@ pub struct Listener {
 pub enum Bind {
     /// An address and port.
     Tcp(SocketAddr),
-    /// A socket in the file system, and its mode.
+    /// A Unix socket path and its file mode.
     Unix(PathBuf, u32),
-    /// None of its own: it has the connections to these addresses that come to [`ProxyState::outbound`].
+    /// No socket. Receives the connections to these addresses that arrive at
+    /// [`ProxyState::outbound`].
     Redirected(Vec<IpAddr>),
-    /// None of its own: it has the connections to listeners that [accept by name](Accept::ByName) whose TLS handshake asks for one of these
-    /// names, in small letters. `*.x` stands for all that end in `.x`; who has the longest name that fits is meant.
+    /// No socket. Receives the connections to [SNI-routing listeners](Accept::BySni) whose SNI
+    /// matches one of these lowercase names. `*.x` matches any name that ends in `.x`, and the
+    /// longest match wins.
     Names(Vec<String>),
-    /// None of its own: it has the connections to this port of the machine that the system redirects to another listener.
+    /// No socket. Receives the connections to this local port that the kernel redirects to another
+    /// listener.
     Port(u16),
 }
 
-/// Who may connect to a listener.
+/// How a listener authenticates and authorizes clients.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Accept {
-    /// Everybody who reaches it, without TLS: the programs beside the proxy.
+    /// Any client, without TLS. Used for the local application.
     Plain,
     /// Clients on the same host, without TLS: the source address is a loopback address or the address that was dialed.
     SameHost,
-    /// Identities of the mesh, by these rules.
+    /// Mesh identities over mTLS, authorized by these rules.
     Mesh(Arc<Rules>),
-    /// Everybody, with TLS, and nobody is asked for a certificate: programs outside of the mesh.
+    /// Any client over TLS, without a client certificate. Used for clients outside the mesh.
     Tls(Arc<ServerTls>),
-    /// The server name of the TLS handshake says which listener with [`Bind::Names`] takes the connection, handshake and all. Others are
-    /// closed.
+    /// Hands the connection, including its handshake, to the [`Bind::Sni`] listener that matches
+    /// its SNI. Connections that match none are closed.
     ByName,
 }
 
-/// How TLS is spoken with those who connect from outside of the mesh.
+/// TLS settings for clients outside the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerTls {
-    /// Certificates. Of several the first that has the server name of the handshake is shown, else the first.
+    /// Server certificates. The first one that matches the SNI is presented, or else the first in
+    /// the list.
     pub certificates: Vec<Certificate>,
-    /// Oldest version, by its name in entries (`TLSv1_2`); empty for the oldest that the proxy speaks.
+    /// Minimum TLS version as named in config entries (`TLSv1_2`); empty for the proxy's default.
     pub oldest: String,
-    /// Newest version, likewise.
+    /// Maximum TLS version, in the same format.
     pub newest: String,
-    /// Cipher suites up to TLS 1.2 by their names in entries; empty for all.
+    /// Cipher suites for TLS 1.2 and earlier, as named in config entries; empty for all.
     pub ciphers: Vec<String>,
 }
 
-/// A certificate that is shown to programs outside of the mesh.
+/// A certificate presented to clients outside the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Certificate {
-    /// That of [`ProxyState::identity`].
+    /// The leaf certificate in [`ProxyState::identity`].
     Own,
-    /// This one.
+    /// An explicitly configured certificate.
     Pem(KeyPair),
-    /// One that Envoy fetches from a cluster by the name that it has there (SDS).
+    /// A certificate that Envoy fetches over SDS.
     Fetched {
-        /// The cluster.
+        /// Cluster of the SDS server.
         cluster: String,
-        /// The name.
+        /// Name of the SDS resource.
         resource: String,
     },
 }
 
-/// A certificate with what leads from it to a root, and its key.
+/// A certificate chain and its private key.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 pub struct KeyPair {
-    /// The certificate.
+    /// Certificate chain.
     pub chain: Pem,
-    /// The key.
+    /// Private key.
     #[debug("{}", hidden(key))]
     pub key: Pem,
 }
 
-/// Something in PEM.
+/// PEM data, either inline or in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pem {
-    /// Itself.
+    /// Inline PEM.
     Text(String),
-    /// A file on the machine of the proxy.
+    /// Path of a file on the proxy's host.
     File(PathBuf),
 }
 
@@ -164,10 +175,10 @@ impl Default for Pem {
     }
 }
 
-/// What is spoken inside of a connection.
+/// The application protocol of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Protocol {
-    /// Anything.
+    /// An opaque byte stream.
     #[default]
     Tcp,
     /// HTTP/1.1.
@@ -179,7 +190,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// The protocol of this name; unknown ones are passed through as they are.
+    /// Parses a protocol name. Unknown names are treated as TCP.
     pub fn named(name: &str) -> Protocol {
         match name.to_ascii_lowercase().as_str() {
             "http" => Protocol::Http,
@@ -189,108 +200,111 @@ impl Protocol {
         }
     }
 
-    /// Whether there are requests to look at.
+    /// Returns whether the protocol is HTTP-based.
     pub fn has_requests(self) -> bool {
         self != Protocol::Tcp
     }
 }
 
-/// Yes or no.
+/// The outcome of an authorization rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Let in.
+    /// Allows the traffic.
     Allow,
-    /// Refuse.
+    /// Denies the traffic.
     Deny,
 }
 
-/// Who may reach a service: its intentions (`spec/mesh.md` 8).
+/// The RBAC rules of a service, derived from its intentions (`spec/mesh.md` 8).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rules {
-    /// The first whose source is the caller decides.
+    /// Rules in precedence order. The first whose source matches the caller decides.
     pub rules: Vec<Rule>,
-    /// What holds when none does.
+    /// Action when no rule matches.
     pub default: Action,
 }
 
-/// What holds for some callers.
+/// An RBAC rule for one source.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
-    /// How logs and metrics call it: `web => db`.
+    /// Name in logs and metrics, such as `web => db`.
     pub name: String,
-    /// For whom it is.
+    /// Callers that the rule applies to.
     pub source: Source,
-    /// What it says.
+    /// How their traffic is authorized.
     pub verdict: Verdict,
 }
 
-/// Some callers.
+/// The callers that a rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Their trust domain, in lower case.
+    /// Lowercase trust domain.
     pub trust_domain: String,
-    /// Their service; none for all.
+    /// Service name, or `None` for any service.
     pub service: Option<String>,
 }
 
-/// What a rule says.
+/// How a rule authorizes traffic.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
-    /// The same to all connections and requests.
+    /// The same action for all connections and requests.
     Always(Action),
-    /// The first that matches a request decides, else [`Rules::default`]. Connections that are not HTTP are refused.
+    /// L7 permissions. The first match decides, or else [`Rules::default`]. Non-HTTP connections
+    /// are denied.
     Requests(Vec<Permission>),
-    /// It depends on the tokens that a request shows. Connections that are not HTTP are refused.
+    /// L7 permissions with JWT requirements. Non-HTTP connections are denied.
     Tokens(Arc<TokenRules>),
 }
 
-/// What holds for requests that show tokens (`spec/mesh.md` 2.12).
+/// Authorization rules that depend on JWTs (`spec/mesh.md` 2.12).
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenRules {
-    /// Those whose tokens are believed, as many as are named below.
+    /// The providers that the requirements refer to.
     pub providers: Vec<Arc<JwtProvider>>,
-    /// What all requests need.
+    /// Requirement for all requests.
     pub needed: Option<JwtRequirement>,
-    /// The first that matches a request decides; with what some of them need besides.
+    /// Permissions, each with an optional additional requirement. The first match decides.
     pub permissions: Vec<(Permission, Option<JwtRequirement>)>,
-    /// What holds for all other requests; [`Rules::default`] when nothing is said.
+    /// Action for requests that match no permission; `None` for [`Rules::default`].
     pub rest: Option<Action>,
 }
 
-/// What holds for some requests.
+/// An L7 permission.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Permission {
-    /// What it says.
+    /// Action for matching requests.
     pub action: Action,
-    /// Of which requests.
+    /// Match criteria.
     pub matches: RequestMatch,
 }
 
 impl Permission {
-    /// Whether the caller is worse off when a header has the value that is asked for. Then one of several headers with the name is enough, and else
-    /// all must have it: callers choose how many they send.
+    /// Returns whether a matching header value counts against the caller. Callers can repeat a
+    /// header, so in that case one matching occurrence is enough; otherwise all occurrences must
+    /// match.
     pub fn holds_against(&self, header: &FieldMatch) -> bool {
         (self.action == Action::Deny) != header.invert
     }
 }
 
-/// Some requests: those for which all of it is true.
+/// Conditions on a request, all of which must match.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RequestMatch {
-    /// The path without the query.
+    /// Condition on the path, without the query string.
     pub path: PathMatch,
-    /// Whether the path may be written in other cases.
+    /// Whether the path is compared case-insensitively.
     pub ignore_case: bool,
-    /// Headers.
+    /// Header conditions.
     pub headers: Vec<FieldMatch>,
-    /// Parameters of the query.
+    /// Query parameter conditions.
     pub query: Vec<FieldMatch>,
-    /// One of these methods; empty for all.
+    /// Allowed methods; empty for any.
     pub methods: Vec<String>,
 }
 
 impl RequestMatch {
-    /// Whether all its expressions are such. Entries of older versions may have others, which no proxy can read.
+    /// Returns whether all regular expressions compile. Entries stored by older versions may
+    /// contain invalid ones.
     pub fn is_readable(&self) -> bool {
         let path = match &self.path {
             PathMatch::Regex(expression) => Some(expression),
@@ -304,108 +318,110 @@ impl RequestMatch {
     }
 }
 
-/// Some paths.
+/// A condition on the request path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum PathMatch {
-    /// All.
+    /// Matches any path.
     #[default]
     Any,
-    /// This one.
+    /// Matches exactly this path.
     Exact(String),
-    /// Those that begin so.
+    /// Matches paths with this prefix.
     Prefix(String),
-    /// Those that this expression describes from their beginning to their end.
+    /// Matches paths that the regular expression matches in full.
     Regex(String),
 }
 
-/// A demand on a header, or on a parameter of the query.
+/// A condition on a header or query parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldMatch {
-    /// Its name.
+    /// Name of the header or parameter.
     pub name: String,
-    /// Its value.
+    /// Condition on its value.
     pub value: ValueMatch,
-    /// Whether the value may be written in other cases.
+    /// Whether the value is compared case-insensitively.
     pub ignore_case: bool,
-    /// It must not be so.
+    /// Negates the condition.
     pub invert: bool,
 }
 
-/// Some values.
+/// A condition on a header or query parameter value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValueMatch {
-    /// Any that is there.
+    /// Matches any value.
     Present,
-    /// This one.
+    /// Matches exactly this value.
     Exact(String),
-    /// Those that begin so.
+    /// Matches values with this prefix.
     Prefix(String),
-    /// Those that end so.
+    /// Matches values with this suffix.
     Suffix(String),
-    /// Those that have it somewhere.
+    /// Matches values with this substring.
     Contains(String),
-    /// Those that this expression describes from their beginning to their end.
+    /// Matches values that the regular expression matches in full.
     Regex(String),
 }
 
-/// Where some requests go, and what is done to them.
+/// A route: match criteria, destinations and request handling.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Route {
-    /// Hosts for which requests are, in small letters and without a port; empty for all. `*.x` stands for all that end in `.x`, `x.*` for
-    /// all that begin with `x.`. Of all routes those count whose host fits a request best: exactly, then `*.x`, then `x.*`, then any,
-    /// and the longer one. Another host is not looked for when none of these matches.
+    /// Lowercase hosts without a port; empty for any. `*.x` matches a suffix and `x.*` a prefix.
+    /// Only the routes with the best-matching host are considered: exact, then `*.x`, then `x.*`,
+    /// then any, with longer patterns first. There is no fallback to another host if none of those
+    /// routes matches.
     pub hosts: Vec<String>,
-    /// Which requests.
+    /// Match criteria.
     pub matches: RequestMatch,
-    /// Where to, by weight.
+    /// Weighted destinations.
     pub splits: Vec<Split>,
-    /// The host of a request becomes that of the instance that it goes to, if that has a name.
+    /// Rewrites `Host` to the host name of the chosen instance, if it has one.
     pub rewrite_host: bool,
-    /// Replaces the part of the path that was matched.
+    /// Replacement for the matched part of the path.
     pub rewrite: Option<String>,
-    /// From the head of the request to the end of the answer, all attempts together; none for no limit.
+    /// Maximum time from the request head to the end of the response, including retries; `None` for
+    /// no limit.
     pub timeout: Option<Duration>,
-    /// A pause in the answer; none for no limit.
+    /// Maximum time that the response may be idle; `None` for no limit.
     pub idle_timeout: Option<Duration>,
-    /// When to try again.
+    /// Retry policy.
     pub retry: Retry,
-    /// What happens to headers.
+    /// Header modifications.
     pub headers: Headers,
 }
 
-/// One of the places that share the requests of a route.
+/// A weighted destination of a route.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Split {
     /// The name of the cluster.
     pub cluster: String,
-    /// Its part of the sum of all weights.
+    /// Weight relative to the route's other splits.
     pub weight: u32,
-    /// What happens to headers, before what the route does.
+    /// Header modifications, applied before those of the route.
     pub headers: Headers,
 }
 
-/// Changes of the headers of a request and of its answer.
+/// Header modifications for a request and its response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers {
-    /// Of the request.
+    /// Modifications to request headers.
     pub request: HeaderChanges,
-    /// Of the answer.
+    /// Modifications to response headers.
     pub response: HeaderChanges,
 }
 
-/// Changes of headers. `%NAME%` in a value is text like any other.
+/// Modifications to headers. Values are literal: `%NAME%` is not expanded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderChanges {
-    /// Added to those of the same name.
+    /// Headers to append.
     pub add: Vec<(String, String)>,
-    /// In the place of those of the same name.
+    /// Headers to set, replacing existing values.
     pub set: Vec<(String, String)>,
-    /// Taken away.
+    /// Names of headers to remove.
     pub remove: Vec<String>,
 }
 
 impl HeaderChanges {
-    /// Makes further changes after these.
+    /// Appends further modifications.
     pub fn extend(&mut self, more: &HeaderChanges) {
         self.add.extend_from_slice(&more.add);
         self.set.extend_from_slice(&more.set);
@@ -413,194 +429,198 @@ impl HeaderChanges {
     }
 }
 
-/// When a request is sent again.
+/// A retry policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Retry {
-    /// Attempts after the first.
+    /// Maximum number of retries.
     pub attempts: u32,
-    /// For which reasons.
+    /// Conditions that trigger a retry.
     pub on: Vec<RetryOn>,
-    /// For which statuses of the answer.
+    /// Response status codes that trigger a retry.
     pub statuses: Vec<u16>,
 }
 
-/// A reason to send a request again (the names are those of service-router entries).
+/// A retry condition. The quoted names are those used in `service-router` entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryOn {
-    /// `5xx`: any such answer, or none.
+    /// `5xx`: any 5xx response, or no response.
     ServerError,
     /// `gateway-error`: 502, 503, 504.
     GatewayError,
-    /// `reset`: the connection broke before the answer.
+    /// `reset`: the connection closed before the response.
     Reset,
-    /// `connect-failure`: there was no connection.
+    /// `connect-failure`: connecting failed.
     ConnectFailure,
     /// `retriable-4xx`: 409.
     Conflict,
     /// `refused-stream`: an HTTP/2 stream was refused.
     RefusedStream,
-    /// A status of gRPC: `cancelled` 1, `deadline-exceeded` 4, `resource-exhausted` 8, `internal` 13, `unavailable` 14.
+    /// A gRPC status: `cancelled` 1, `deadline-exceeded` 4, `resource-exhausted` 8, `internal` 13,
+    /// `unavailable` 14.
     Grpc(u8),
 }
 
-/// A service, or a part of one, with everything that may stand in for it.
+/// An upstream cluster: a service or subset, and its failover targets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
-    /// In the order of preference: another gets nothing while one before it has a healthy instance.
+    /// Targets in priority order. A target gets no traffic while an earlier one has a healthy
+    /// instance.
     pub targets: Vec<Arc<Target>>,
-    /// What its instances speak.
+    /// Protocol of the instances.
     pub protocol: Protocol,
-    /// Time for a connection, its TLS handshake included.
+    /// Timeout for connecting, including the TLS handshake.
     pub connect_timeout: Duration,
-    /// Who is next.
+    /// Load balancing policy.
     pub balance: Balance,
-    /// How much at a time.
+    /// Circuit breaker limits.
     pub limits: Limits,
-    /// When an instance gets nothing for a while because it fails; none for never.
+    /// Outlier detection; `None` disables it.
     pub ejection: Option<Ejection>,
 }
 
-/// Instances of a service.
+/// A set of service instances.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Target {
     /// Name in logs and metrics: `db.default.dc1`.
     pub name: String,
-    /// How its instances are told apart from others in the mesh; none for programs outside of it.
+    /// The mesh identity expected of its instances; `None` for external services.
     pub peer: Option<Peer>,
-    /// The TLS of programs outside of the mesh; without it and a peer they are reached without TLS.
+    /// TLS settings for an external service. If this and `peer` are both `None`, connections are
+    /// plaintext.
     pub tls: Option<Arc<ClientTls>>,
-    /// The instances.
+    /// Service instances.
     pub endpoints: Vec<Endpoint>,
-    /// Called by Envoys in the place of the instances.
+    /// A Lambda function that Envoy invokes instead of the instances.
     pub function: Option<Arc<Function>>,
 }
 
-/// A function that AWS runs for each request.
+/// An AWS Lambda function that is invoked for each request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
-    /// Its name there: `arn:aws:lambda:us-east-1:111111111111:function:greet`.
+    /// ARN, such as `arn:aws:lambda:us-east-1:111111111111:function:greet`.
     pub arn: String,
-    /// The part of the world in which it is, from its name.
+    /// AWS region, taken from the ARN.
     pub region: String,
-    /// It gets the body of a request as it is, and no description of the whole request in JSON.
+    /// Sends the request body unchanged instead of a JSON description of the whole request.
     pub takes_bodies: bool,
-    /// Nobody waits for what it answers.
+    /// Invokes the function without waiting for its result.
     pub is_asynchronous: bool,
 }
 
-/// Who must be at the other end.
+/// The identity that an upstream must present in the mTLS handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
-    /// Server name of the TLS handshake.
+    /// SNI name to send.
     pub sni: String,
-    /// SPIFFE ids, one of which the other side must have.
+    /// Accepted SPIFFE IDs.
     pub ids: Vec<String>,
 }
 
-/// TLS towards a program outside of the mesh.
+/// TLS settings for connecting to an external service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientTls {
-    /// Who vouches for it.
+    /// CA certificates that verify the service.
     pub authorities: Pem,
-    /// The certificate that it is shown.
+    /// Client certificate to present.
     pub certificate: Option<KeyPair>,
-    /// Its name in the handshake and in its certificate; empty for the host at which it is reached.
+    /// Name to send as SNI and to verify in the certificate; empty for the host that is dialed.
     pub name: String,
 }
 
-/// An instance.
+/// A service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Where it is.
+    /// Address to connect to.
     pub address: Address,
-    /// Its part of the connections, compared with that of others; at least 1.
+    /// Relative load balancing weight; at least 1.
     pub weight: u32,
-    /// Whether its checks pass.
+    /// Whether its health checks pass.
     pub healthy: bool,
 }
 
-/// Where an instance listens.
+/// The address of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Address {
     /// An address and port.
     Tcp(SocketAddr),
-    /// A host name, looked up for each connection, and a port.
+    /// A host name, resolved for each connection, and a port.
     Host(String, u16),
-    /// A socket in the file system.
+    /// A Unix socket path.
     Unix(PathBuf),
 }
 
-/// How an instance is chosen.
+/// A load balancing policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Balance {
-    /// Of two that are drawn by weight, the one with less to do.
+    /// Picks two instances at random by weight and uses the less loaded one.
     #[default]
     LeastRequests,
-    /// One after the other.
+    /// Rotates through the instances.
     RoundRobin,
-    /// Drawn by weight.
+    /// Picks an instance at random by weight.
     Random,
-    /// The same for the same request; drawn when a request has nothing of it.
+    /// Consistent hashing. Falls back to random if the request has none of the attributes.
     Hash(Vec<HashOn>),
 }
 
-/// Something of a request that decides about its instance.
+/// A hash policy for consistent hashing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HashOn {
-    /// What.
+    /// Request attribute to hash.
     pub part: HashPart,
-    /// Nothing behind it counts when this was there.
+    /// Skips the remaining policies if the request has this attribute.
     pub terminal: bool,
 }
 
-/// Something of a request.
+/// A request attribute that can be hashed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HashPart {
     /// The value of a header.
     Header(String),
-    /// The value of a cookie; who has none may get one.
+    /// The value of a cookie, and optionally the settings for generating it when it is missing.
     Cookie(String, Option<NewCookie>),
-    /// The value of a parameter of the query.
+    /// The value of a query parameter.
     Query(String),
-    /// The address from which it comes.
+    /// The client's IP address.
     SourceAddress,
 }
 
-/// A cookie that is given to those who have none.
+/// Settings of the affinity cookie that is generated for clients without one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewCookie {
-    /// How long it lives; none for a session.
+    /// Lifetime; `None` for a session cookie.
     pub ttl: Option<Duration>,
-    /// For which paths it is.
+    /// Path attribute.
     pub path: String,
 }
 
-/// How much may go to a cluster at a time; none for no limit.
+/// Circuit breaker limits of a cluster. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections.
+    /// Maximum number of connections.
     pub connections: Option<usize>,
-    /// Requests that wait for a connection.
+    /// Maximum number of requests waiting for a connection.
     pub pending: Option<usize>,
-    /// Requests.
+    /// Maximum number of concurrent requests.
     pub requests: Option<usize>,
 }
 
-/// When an instance that fails gets nothing for a while.
+/// Outlier detection: temporarily ejects failing instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ejection {
-    /// Failures in a row: no connection, a broken one, or an answer from 500 on.
+    /// Consecutive failures that trigger an ejection. Connect errors, broken connections and 5xx
+    /// responses count.
     pub failures: u32,
-    /// How likely they lead to it, in per cent.
+    /// Probability, in percent, that an outlier is actually ejected.
     pub enforcing: u32,
-    /// How long, times how often it happened before.
+    /// Base ejection time, multiplied by the number of times that the instance has been ejected.
     pub time: Duration,
-    /// At most so many of a target's instances at once, in per cent; one always may be.
+    /// Maximum percentage of a target's instances that may be ejected. One instance always may be.
     pub most: u32,
 }
 
 impl Default for Ejection {
-    /// What holds where nothing is said, as in Envoy.
+    /// Returns Envoy's defaults.
     fn default() -> Self {
         Ejection { failures: 5, enforcing: 100, time: Duration::from_secs(30), most: 10 }
     }

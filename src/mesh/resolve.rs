@@ -1,4 +1,5 @@
-//! What entries say about a proxy or a service, in one piece, and its merging into a registration (`spec/mesh.md` 3).
+//! Resolves the central configuration of a service from its config entries and merges it into a
+//! registration (`spec/mesh.md` 3).
 
 use crate::budget::{Exceeded, MAX_REPEATED_BYTES};
 use crate::entries::defaults::{Destination, GLOBAL, UpstreamSettings};
@@ -13,44 +14,44 @@ use tribune_types::NodeService;
 use tribune_types::mesh::{PeeredServiceName, ServiceConfigRequest};
 use tribune_types::service::{CONNECT_PROXY, Expose, MeshGateway, TRANSPARENT, TransparentProxy, Upstream};
 
-/// Free settings.
+/// An opaque configuration map.
 pub type Settings = BTreeMap<String, Value>;
 
-/// The only namespace and the only partition of this edition.
+/// The only namespace and partition; others are Consul Enterprise features.
 const DEFAULT: &str = "default";
 
 records! {
-    /// What entries say about a proxy or a service.
+    /// The central configuration of a proxy or service.
     ServiceConfig {
-        /// Free settings of the proxy.
+        /// Opaque proxy configuration.
         "ProxyConfig" => proxy_config: Settings, always;
-        /// Settings of the services that it uses.
+        /// Settings of the upstreams.
         "UpstreamConfigs" => upstream_configs: Vec<UpstreamConfig>, always;
-        /// How traffic leaves the datacenter.
+        /// Mesh gateway mode for cross-datacenter traffic.
         "MeshGateway" => mesh_gateway: MeshGateway;
-        /// Paths that are reached without the mesh.
+        /// Paths exposed without mTLS.
         "Expose" => expose: Expose;
-        /// What proxies without listed upstreams do.
+        /// Transparent proxy settings.
         "TransparentProxy" => transparent_proxy: TransparentProxy;
         /// `strict` or `permissive`.
         "MutualTLSMode" => mutual_tls_mode: String;
         /// `transparent` or `direct`.
         "Mode" => mode: String;
-        /// Where a service outside of the mesh is.
+        /// Address of an external service.
         "Destination" => destination: Destination;
-        /// Logs.
+        /// Access log settings.
         "AccessLogs" => access_logs: AccessLogs;
-        /// Metadata of the service's defaults.
+        /// Metadata from the `service-defaults` entry.
         "Meta" => meta: Meta;
-        /// Additions to what proxies are told.
+        /// Envoy extensions to apply.
         "EnvoyExtensions" => envoy_extensions: Vec<EnvoyExtension>;
     }
 
-    /// Settings of a service that is used.
+    /// The central configuration of one upstream.
     UpstreamConfig {
-        /// The service; `*` is for all others.
+        /// The upstream service; `*` holds the defaults for all others.
         "Upstream" => upstream: PeeredServiceName, always;
-        /// The settings.
+        /// Opaque upstream configuration.
         "Config" => config: Settings, always;
     }
 }
@@ -60,7 +61,7 @@ fn value<T: Serialize>(part: &T) -> Value {
 }
 
 impl UpstreamSettings {
-    /// Puts what is set over free settings.
+    /// Writes the fields that are set into an opaque configuration, overriding existing values.
     fn put_over(&self, settings: &mut Settings) {
         let texts = [
             ("envoy_listener_json", &self.envoy_listener_json),
@@ -94,7 +95,7 @@ fn put_gateway(settings: &mut Settings, gateway: &MeshGateway) {
 /// entries, in bytes.
 ///
 /// # Errors
-/// The copies exceed [`MAX_REPEATED_BYTES`].
+/// Returns an error if the copies exceed [`MAX_REPEATED_BYTES`].
 pub fn check_size(entries: &dyn Entries, request: &ServiceConfigRequest) -> Result<usize, Exceeded> {
     let (global, own) =
         (entries.named(Kind::ProxyDefaults, GLOBAL), entries.named(Kind::ServiceDefaults, &request.name));
@@ -128,12 +129,13 @@ fn own_protocol(entries: &dyn Entries, service: &str) -> String {
     stored.as_deref().and_then(ServiceDefaults::of).map(|own| own.protocol.clone()).unwrap_or_default()
 }
 
-/// What entries say about a proxy or a service, and whether there are any that do.
+/// Resolves the central configuration of a service. Also returns whether any entry applies to it.
 pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (ServiceConfig, bool) {
     let (proxies, service) = (proxy_defaults(entries), service_defaults(entries, &request.name));
     let has_any = proxies.is_some() || service.is_some();
     let mut config = ServiceConfig::default();
-    // holds for services that nobody lists; the protocol of all services is not among it, since theirs comes first
+    // Defaults for upstreams that are not listed. They omit the global protocol, because each
+    // upstream's own protocol takes precedence.
     let mut all_others = Settings::new();
     let mut protocol = String::new();
     if let Some(proxies) = proxies {
@@ -217,7 +219,7 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
             settings.insert("protocol".into(), protocol.as_str().into());
         }
         settings.extend(all_others.clone());
-        // a peer's service has its defaults elsewhere
+        // The defaults of an imported service are in the peer's cluster.
         let own = upstream.peer.is_empty().then(|| own_protocol(entries, &upstream.service_name.name));
         if let Some(own) = own.filter(|own| !own.is_empty()) {
             settings.insert("protocol".into(), own.into());
@@ -238,7 +240,7 @@ pub fn resolve(entries: &dyn Entries, request: &ServiceConfigRequest) -> (Servic
     (config, has_any)
 }
 
-/// The question that a registration asks.
+/// Builds the request for the central configuration of a registration.
 pub fn question(service: &NodeService) -> ServiceConfigRequest {
     let proxy = &service.proxy;
     let name = if service.kind == CONNECT_PROXY { &proxy.destination_service_name } else { &service.service };
@@ -254,7 +256,7 @@ pub fn question(service: &NodeService) -> ServiceConfigRequest {
     }
 }
 
-/// Fills in what the first one does not say.
+/// Recursively copies values from `from` where `to` has none or an empty one.
 fn fill(to: &mut Settings, from: &Settings) {
     fn is_empty(value: &Value) -> bool {
         match value {
@@ -279,7 +281,7 @@ fn fill(to: &mut Settings, from: &Settings) {
     from.iter().for_each(|(name, value)| fill_one(to.entry(name.clone()).or_default(), value));
 }
 
-/// A registration with what entries say where it is silent.
+/// Returns the registration with its unset fields filled in from the central configuration.
 pub fn merge(config: &ServiceConfig, service: &NodeService) -> NodeService {
     let mut service = service.clone();
     let proxy = &mut service.proxy;
@@ -287,7 +289,7 @@ pub fn merge(config: &ServiceConfig, service: &NodeService) -> NodeService {
     fill(&mut own, &config.proxy_config);
     proxy.config = Some(own).filter(|own| !own.is_empty());
     proxy.expose.checks |= config.expose.checks;
-    // those that agents add for checks are not what the registration says
+    // Paths that the agent added for checks do not count as set by the registration.
     if proxy.expose.paths.iter().all(|path| path.parsed_from_check) {
         proxy.expose.paths.extend_from_slice(&config.expose.paths);
     }
@@ -331,7 +333,7 @@ fn merge_upstream(upstream: &mut Upstream, central: &Settings) {
     let protocol = own.get("protocol").cloned();
     fill(&mut own, central);
     if !upstream.destination_peer.is_empty() {
-        // the peer says how its services speak
+        // The exporting peer determines the protocol of its services.
         match protocol {
             Some(protocol) => drop(own.insert("protocol".into(), protocol)),
             None => drop(own.remove("protocol")),
@@ -341,7 +343,7 @@ fn merge_upstream(upstream: &mut Upstream, central: &Settings) {
     upstream.config = Some(own).filter(|own| !own.is_empty());
 }
 
-/// An upstream that no registration lists.
+/// Builds an upstream that exists only in the central configuration.
 fn central_upstream(central: &UpstreamConfig) -> Upstream {
     Upstream {
         destination_namespace: DEFAULT.into(),

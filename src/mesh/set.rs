@@ -1,4 +1,4 @@
-//! A set of entries, wherever it is kept: what chains and checks read from.
+//! Read access to a set of config entries, independent of where they are stored.
 
 use crate::entries::defaults::GLOBAL;
 use crate::entries::parts::WILDCARD;
@@ -6,19 +6,19 @@ use crate::entries::{ConfigEntry, Kind, ProxyDefaults, ServiceDefaults};
 use std::sync::Arc;
 use tribune_types::name::is_same;
 
-/// A set of entries. Names are compared without case.
+/// A set of config entries. Names are compared case-insensitively.
 pub trait Entries {
-    /// The entry of this kind and name.
+    /// Returns the entry with this kind and name.
     fn named(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>>;
 
-    /// All entries of a kind, by name.
+    /// Returns all entries of a kind, sorted by name.
     fn of_kind(&self, kind: Kind) -> Vec<Arc<ConfigEntry>>;
 
-    /// Entries of other services that lead to this one; see [`related_services`].
+    /// Returns the entries of other services that refer to this one; see [`related_services`].
     fn leading_to(&self, service: &str) -> Vec<Arc<ConfigEntry>>;
 }
 
-/// A list is a set, for tests and tools.
+/// A plain list, for tests and tools.
 impl Entries for Vec<Arc<ConfigEntry>> {
     fn named(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
         self.iter().find(|entry| entry.kind() == kind && is_same(entry.name(), name)).cloned()
@@ -34,7 +34,7 @@ impl Entries for Vec<Arc<ConfigEntry>> {
     }
 }
 
-/// Names of the services that an entry leads to, besides its own, each once.
+/// Returns the distinct names of the other services that an entry refers to.
 pub fn related_services(entry: &ConfigEntry) -> Vec<&str> {
     let named: Vec<&String> = match entry {
         ConfigEntry::ServiceRouter(router) => {
@@ -62,15 +62,15 @@ pub fn related_services(entry: &ConfigEntry) -> Vec<&str> {
     names
 }
 
-/// A set with one entry changed or gone.
+/// A view of a set in which one entry is written or deleted.
 pub struct Proposed<'a> {
-    /// What there is.
+    /// The current entries.
     pub entries: &'a dyn Entries,
-    /// The kind of the change.
+    /// Kind of the changed entry.
     pub kind: Kind,
-    /// The name of the change.
+    /// Name of the changed entry.
     pub name: &'a str,
-    /// What will be there.
+    /// The new entry, or `None` for a deletion.
     pub entry: Option<Arc<ConfigEntry>>,
 }
 
@@ -105,17 +105,18 @@ impl Entries for Proposed<'_> {
     }
 }
 
-/// How a service behaves, if anything is said about it.
+/// Returns the `service-defaults` entry of a service.
 pub fn service_defaults(entries: &dyn Entries, service: &str) -> Option<ServiceDefaults> {
     entries.named(Kind::ServiceDefaults, service).and_then(|entry| ServiceDefaults::of(&entry).cloned())
 }
 
-/// How all proxies behave, if anything is said about it.
+/// Returns the `proxy-defaults` entry.
 pub fn proxy_defaults(entries: &dyn Entries) -> Option<ProxyDefaults> {
     entries.named(Kind::ProxyDefaults, GLOBAL).and_then(|entry| ProxyDefaults::of(&entry).cloned())
 }
 
-/// What a service speaks, by its own defaults or else by those of all; `proxies` are the latter.
+/// Returns the protocol of a service from its `service-defaults` entry or, if it has none, from
+/// `proxies`. The default is `tcp`.
 pub fn protocol_of(entries: &dyn Entries, proxies: Option<&ProxyDefaults>, service: &str) -> String {
     let protocol = match entries.named(Kind::ServiceDefaults, service).as_deref().and_then(ServiceDefaults::of) {
         Some(defaults) => defaults.protocol.clone(),

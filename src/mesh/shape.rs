@@ -1,8 +1,9 @@
-//! What entries are made of, as data: each record is one table, from which come its struct, both of its encodings and the
-//! reading of what people write.
+//! Schemas of config entries. The `records!` macro generates a struct, its JSON and MessagePack
+//! encodings, and the [`Shape`] that drives lenient decoding, all from one declaration.
 //!
-//! A row is `"Key" => field: Type;`. The key is the name in JSON and on the wire, the field's name is the other spelling that
-//! people may use. What is empty is left out of answers, unless the row says `always`.
+//! A field is declared as `"Key" => field: Type;`. The key is the name in JSON and on the wire. The
+//! Rust field name is accepted as an alias in user input. Empty values are omitted from output
+//! unless the declaration ends in `always`.
 
 use serde::Serialize;
 use serde::ser::SerializeStruct;
@@ -12,60 +13,62 @@ use tribune_types::mesh::{PeeredServiceName, ServiceName};
 use tribune_types::service::{Expose, ExposePath, MeshGateway, TransparentProxy};
 use tribune_types::{Blob, GoDuration, Timestamp};
 
-/// What a value may be written as.
+/// The schema of a value in user input.
 #[derive(Debug)]
 pub enum Shape {
-    /// Text.
+    /// A string.
     Text,
-    /// True or false.
+    /// A boolean.
     Bool,
-    /// A whole number.
+    /// An integer.
     Int,
-    /// A whole number from 0 up to this one.
+    /// An unsigned integer with this maximum.
     Uint(u64),
-    /// A number.
+    /// A floating-point number.
     Float,
-    /// Text such as `10s`, or a number of nanoseconds.
+    /// A string such as `10s`, or a number of nanoseconds.
     Duration,
     /// An RFC 3339 time.
     Time,
     /// Bytes in base64.
     Bytes,
-    /// Anything.
+    /// Any value.
     Any,
     /// A list.
     List(&'static Shape),
-    /// An object with free keys.
+    /// An object with arbitrary keys.
     Map(&'static Shape),
     /// An object with these keys.
     Object(&'static [Field]),
 }
 
-/// A key of an object.
+/// A field of an object schema.
 #[derive(Debug)]
 pub struct Field {
-    /// Its name.
+    /// Canonical key.
     pub name: &'static str,
-    /// Its other name, in small letters with underscores.
+    /// Alternative key in snake_case.
     pub alias: &'static str,
-    /// What stands there.
+    /// Schema of the value.
     pub shape: &'static Shape,
 }
 
-/// Most parts of a list or map in an entry: all servers go through them at each change of what they lead to.
+/// Maximum number of elements in a list or map of an entry. Every server iterates over them
+/// whenever an entry that they refer to changes.
 pub const PARTS: usize = 10_000;
 
-/// A type that is a part of entries.
+/// A type that can appear in a config entry.
 pub trait Shaped {
-    /// What it may be written as.
+    /// Schema of the type.
     const SHAPE: Shape;
-    /// `null` stands for an empty one.
+    /// Whether an empty value is serialized as `null`.
     const NULLABLE: bool = false;
-    /// It says nothing and is left out of answers.
+    /// Returns whether the value is empty and can be omitted from output.
     fn is_empty(&self) -> bool {
         false
     }
-    /// The key of a list or map with more than [`PARTS`]; an empty one for the value itself.
+    /// Returns the key of a list or map with more than [`MAX_ELEMENTS`] elements, or an empty key
+    /// if that is the value itself.
     fn overfull(&self) -> Option<&'static str> {
         None
     }
@@ -106,12 +109,12 @@ impl Shaped for Value {
     }
 }
 
-/// A type with the rows of a table.
+/// A struct declared with `records!`.
 pub trait Record {
-    /// Writes its fields.
+    /// Serializes the fields.
     ///
     /// # Errors
-    /// Those of the serializer.
+    /// Returns the serializer's error.
     fn write<S: SerializeStruct>(&self, out: &mut S) -> Result<(), S::Error>;
 }
 
@@ -191,10 +194,11 @@ impl<T: Shaped> Shaped for BTreeMap<String, T> {
     }
 }
 
-/// Writes a field, or `null` for an empty list.
+/// Serializes a field. An empty value is skipped unless `always` is set, in which case an empty
+/// list or map becomes `null`.
 ///
 /// # Errors
-/// Those of the serializer.
+/// Returns the serializer's error.
 pub fn write_field<S, T>(out: &mut S, key: &'static str, value: &T, always: bool) -> Result<(), S::Error>
 where
     S: SerializeStruct,
@@ -207,7 +211,7 @@ where
     }
 }
 
-/// Declares records: see the top of this file.
+/// Declares records; see the module documentation.
 macro_rules! records {
     ($($(#[$doc:meta])* $name:ident {
         $($(#[$field_doc:meta])* $key:literal => $field:ident : $type:ty $(, $always:ident)?;)*
@@ -276,7 +280,7 @@ macro_rules! records {
 }
 pub(crate) use records;
 
-/// True when a row says `always`.
+/// Expands to whether a field is marked `always`.
 macro_rules! always {
     () => {
         false
@@ -287,7 +291,7 @@ macro_rules! always {
 }
 pub(crate) use always;
 
-/// Tables of records that other rooms have too.
+/// Declares the schemas of structs that are defined in other crates.
 macro_rules! shapes {
     ($($type:ty { $($key:literal => $alias:literal : $field:ty;)* })*) => {$(
         impl Shaped for $type {
@@ -328,7 +332,7 @@ impl Shaped for MeshGateway {
     }
 }
 
-/// A duration that answers show as a number of nanoseconds; people may write `10s` all the same.
+/// A duration that is serialized as nanoseconds. User input may still be a string such as `10s`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Nanos(pub GoDuration);
 

@@ -1,5 +1,5 @@
-//! The neighbours of a service: who calls it, and whom it calls (`spec/http-api.md` 3.15). Registrations of proxies say so, and for
-//! proxies that reach services without listing them, intentions do.
+//! Service topology: the upstreams and downstreams of a service (`spec/http-api.md` 3.15). They
+//! come from proxy registrations and, for transparent proxies, from intentions.
 
 use crate::chain::{Request, compile};
 use crate::entries::Kind;
@@ -12,71 +12,71 @@ use tribune_types::mesh::{GatewayService, IntentionDecision};
 use tribune_types::name::{folded, is_same};
 use tribune_types::service::{CONSUL_SERVICE, TRANSPARENT};
 
-/// A proxy of the catalog.
+/// A sidecar proxy registered in the catalog.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
-    /// The service that it stands for.
+    /// Service that the proxy represents.
     pub service: String,
-    /// The services that it lists.
+    /// Its explicit upstreams.
     pub upstreams: Vec<String>,
-    /// `transparent`, `direct`, or what entries say.
+    /// `transparent`, `direct`, or empty to use the mode from config entries.
     pub mode: String,
 }
 
-/// What there is in the catalog.
+/// The catalog data from which a topology is computed.
 #[derive(Clone, Debug, Default)]
 pub struct Callers {
     /// All proxies.
     pub proxies: Vec<Caller>,
-    /// Names of the services with endpoints in the mesh.
+    /// Names of the services that have mesh endpoints.
     pub services: Vec<String>,
-    /// What is behind the ways into the mesh.
+    /// Services of ingress and API gateways.
     pub gateways: Vec<GatewayService>,
 }
 
-/// Whose neighbours are wanted.
+/// The service whose topology is requested.
 #[derive(Clone, Debug, Default)]
 pub struct Asked<'a> {
-    /// The service.
+    /// Name of the service.
     pub service: &'a str,
-    /// Its kind: empty, or a way into the mesh.
+    /// Empty for an ordinary service, or the kind of an ingress or API gateway.
     pub kind: &'a str,
-    /// The own datacenter.
+    /// Local datacenter.
     pub datacenter: &'a str,
-    /// What no intention is about is allowed.
+    /// Whether traffic that matches no intention is allowed.
     pub default_allow: bool,
 }
 
-/// A service that calls another or is called.
+/// An upstream or downstream of a service.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Neighbour {
-    /// Its name.
+    /// Name of the service.
     pub name: String,
-    /// Why it is thought to be one.
+    /// How the relationship was inferred.
     pub source: Source,
-    /// What intentions say.
+    /// Result of evaluating intentions.
     pub decision: IntentionDecision,
-    /// Entries lead its requests elsewhere, so that it may have no instances of its own.
+    /// Whether it has a router, splitter or resolver, and so may have no instances of its own.
     pub is_routed: bool,
 }
 
-/// Why a service is thought to be a neighbour.
+/// How an upstream or downstream was inferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A proxy lists it.
+    /// A proxy registration lists it.
     Registration,
-    /// An intention about both allows the calls.
+    /// An intention that names both services allows the traffic.
     Specific,
-    /// An intention for all allows them.
+    /// A wildcard intention allows the traffic.
     Wildcard,
-    /// The default policy allows them.
+    /// The default policy allows the traffic.
     Default,
-    /// A proxy lists it, and it is nothing but a way to other services.
+    /// A proxy lists it, but it only routes to other services.
     Routing,
 }
 
 impl Source {
-    /// Its name in answers.
+    /// Returns the name used in API responses.
     pub fn name(self) -> &'static str {
         match self {
             Source::Registration => "proxy-registration",
@@ -96,20 +96,21 @@ impl Source {
     }
 }
 
-/// The neighbours of a service.
+/// The upstreams and downstreams of a service.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topology {
-    /// What it speaks, for metrics.
+    /// Protocol of the service, for metrics.
     pub protocol: String,
-    /// All of its proxies reach services that they do not list.
+    /// Whether all of its proxies are in transparent mode.
     pub transparent: bool,
-    /// Those that it calls.
+    /// Services that it calls.
     pub upstreams: Vec<Neighbour>,
-    /// Those that call it.
+    /// Services that call it.
     pub downstreams: Vec<Neighbour>,
 }
 
-/// What intentions about calls of a service say about one caller, and whether none is about it.
+/// Evaluates a destination's intentions for one caller. Also returns whether the default policy
+/// decided.
 fn decide(rules: &[Intention], caller: &str, default_allow: bool) -> (IntentionDecision, bool) {
     let Some(rule) = rules.iter().find(|rule| rule.is_from(caller)) else {
         return (IntentionDecision { allowed: default_allow, default_allow, ..IntentionDecision::default() }, true);
@@ -130,7 +131,7 @@ struct Finder<'a> {
     asked: &'a Asked<'a>,
 }
 
-/// The neighbours of a service.
+/// Computes the upstreams and downstreams of a service.
 pub fn topology(entries: &dyn Entries, callers: &Callers, asked: &Asked<'_>) -> Topology {
     let finder = Finder { entries, callers, asked };
     let modes: Vec<bool> = finder.proxies_of(asked.service).map(|proxy| finder.is_transparent(proxy)).collect();
@@ -146,7 +147,7 @@ pub fn topology(entries: &dyn Entries, callers: &Callers, asked: &Asked<'_>) -> 
     }
 }
 
-/// Names of the services that this one may call without listing them.
+/// Returns the names of the services that intentions allow this one to call.
 pub fn allowed_upstreams(entries: &dyn Entries, callers: &Callers, asked: &Asked<'_>) -> Vec<String> {
     let found = Finder { entries, callers, asked }.allowed_upstreams(&BTreeMap::new());
     found.into_iter().map(|neighbour| neighbour.name).collect()
@@ -166,11 +167,11 @@ impl Finder<'_> {
         if proxy.mode.is_empty() { central() == TRANSPARENT } else { proxy.mode == TRANSPARENT }
     }
 
-    /// The services of the own datacenter in which requests for one may end.
+    /// Returns the services in the local datacenter that a service's discovery chain targets.
     fn targets(&self, service: &str) -> Vec<String> {
         let (service, datacenter) = (service.to_owned(), self.asked.datacenter.to_owned());
         let request = Request { service, datacenter, ..Request::default() };
-        // a service whose entries contradict each other leads nowhere else
+        // A chain that fails to compile has no targets.
         let chain = compile(self.entries, &request).unwrap_or_default();
         let is_here = |target: &crate::chain::Target| target.datacenter == request.datacenter;
         chain.targets.into_values().filter(is_here).map(|target| target.service).collect()
@@ -206,7 +207,7 @@ impl Finder<'_> {
         found.into_values().collect()
     }
 
-    /// Services that may be called, besides those that are known already.
+    /// Returns the services that intentions allow as upstreams, except those in `known`.
     fn allowed_upstreams(&self, known: &BTreeMap<String, Neighbour>) -> Vec<Neighbour> {
         let service = self.asked.service;
         let others =
@@ -220,7 +221,8 @@ impl Finder<'_> {
         allowed.collect()
     }
 
-    /// Services that somebody lists and whose requests may end here, this one among them.
+    /// Returns the explicit upstreams whose chains target this service, including the service
+    /// itself.
     fn ways_here(&self) -> BTreeSet<String> {
         let service = self.asked.service;
         let mut leading = BTreeSet::from([folded(service).into_owned()]);

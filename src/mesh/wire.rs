@@ -1,5 +1,6 @@
-//! Entries on the wire and in snapshots: byte strings that hold values back to back, the kind in front of what belongs to it
-//! (`spec/rpc.md` 5, `spec/snapshot.md` 3.4).
+//! Encoding of config entries for RPC and snapshots. A message is a byte string of concatenated
+//! MessagePack values, in which the kind precedes the entry (`spec/rpc.md` 5, `spec/snapshot.md`
+//! 3.4).
 
 use crate::entries::{ConfigEntry, Kind};
 use crate::resolve::ServiceConfig;
@@ -16,36 +17,36 @@ use tribune_types::secret::hidden;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What a [`ConfigEntryRequest`] does.
+/// The operation of a [`ConfigEntryRequest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ConfigEntryOp {
-    /// A snapshot or an old caller says nothing: the method decides.
+    /// Unspecified, as in snapshots and from old clients. The RPC method determines the operation.
     #[default]
     #[serde(rename = "")]
     Nothing,
     /// Stores the entry.
     Upsert,
-    /// Stores it over the one that has its ModifyIndex.
+    /// Stores the entry if its `ModifyIndex` matches the stored one.
     UpsertCas,
-    /// The same with what the leader says of it.
+    /// Like `UpsertCas`, but also stores the status written by the leader.
     UpsertWithStatusCas,
-    /// Removes it.
+    /// Deletes the entry.
     Delete,
-    /// Removes it if it has this ModifyIndex.
+    /// Deletes the entry if its `ModifyIndex` matches the stored one.
     DeleteCas,
 }
 
-/// A change of an entry.
+/// A request to write or delete a config entry.
 #[derive(Clone, derive_more::Debug, PartialEq)]
 pub struct ConfigEntryRequest {
-    /// What is to be done.
+    /// Operation to perform.
     pub op: ConfigEntryOp,
     /// Target datacenter.
     pub datacenter: String,
-    /// The entry.
+    /// Entry to write or delete.
     pub entry: ConfigEntry,
-    /// Secret of the caller.
+    /// ACL token of the caller.
     #[debug("{}", hidden(token))]
     pub token: String,
     /// In the log: the index of the config entries against which the leader checked this change. Ignored in requests.
@@ -53,7 +54,8 @@ pub struct ConfigEntryRequest {
 }
 
 impl ConfigEntryRequest {
-    /// For the log: who asked is settled by then.
+    /// Creates a request for the Raft log. It has no token, because authorization has already
+    /// happened.
     pub fn new(op: ConfigEntryOp, entry: ConfigEntry) -> ConfigEntryRequest {
         ConfigEntryRequest { op, datacenter: String::new(), entry, token: String::new(), checked_at: None }
     }
@@ -61,31 +63,31 @@ impl ConfigEntryRequest {
 
 writes!(ConfigEntryRequest);
 
-/// What became of a removal.
+/// The response to a delete request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConfigEntryDeleteResponse {
-    /// It is gone.
+    /// Whether the entry was deleted.
     pub deleted: bool,
 }
 
-/// An entry, if there is one.
+/// The response to a query for one entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigEntryResponse {
-    /// The entry.
+    /// The entry, if it exists.
     pub entry: Option<Arc<ConfigEntry>>,
-    /// About the answer.
+    /// Query metadata.
     pub meta: QueryMeta,
 }
 
-/// Entries of a kind, or of all.
+/// The entries of one kind, or of all kinds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IndexedConfigEntries {
-    /// The kind that was asked for.
+    /// Requested kind; empty for all.
     pub kind: String,
     /// The entries.
     pub entries: Vec<Arc<ConfigEntry>>,
-    /// About the answer.
+    /// Query metadata.
     pub meta: QueryMeta,
 }
 
@@ -94,26 +96,26 @@ pub struct IndexedConfigEntries {
 pub struct IndexedGenericConfigEntries {
     /// The entries.
     pub entries: Vec<Arc<ConfigEntry>>,
-    /// About the answer.
+    /// Query metadata.
     pub meta: QueryMeta,
 }
 
-/// What entries say about a proxy or a service.
+/// The central configuration of a proxy or service.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ServiceConfigResponse {
-    /// What they say.
+    /// Resolved configuration.
     pub config: ServiceConfig,
-    /// About the answer.
+    /// Query metadata.
     pub meta: QueryMeta,
 }
 
 answers!(ConfigEntryResponse IndexedConfigEntries IndexedGenericConfigEntries ServiceConfigResponse);
 
-/// A value that is written as one byte string.
+/// A message that is serialized as a single byte string.
 trait Packed: Sized {
-    /// Its content.
+    /// Encodes the content of the byte string.
     fn pack(&self) -> Result<Vec<u8>>;
-    /// The value of this content.
+    /// Decodes the content of the byte string.
     fn unpack(bytes: &[u8]) -> Result<Self>;
 }
 
@@ -147,7 +149,7 @@ impl<T: Packed> Visitor<'_> for Unpack<T> {
     }
 }
 
-/// Values back to back, as they are written.
+/// Writes concatenated MessagePack values.
 #[derive(Default)]
 struct Out(Vec<u8>);
 
@@ -156,7 +158,7 @@ impl Out {
         msgpack::to_end_of(&mut self.0, value)
     }
 
-    /// So many fields of a map follow.
+    /// Writes the header of a map with this many fields.
     fn map(&mut self, fields: u16) {
         match u8::try_from(fields) {
             Ok(few @ 0..16) => self.0.push(0x80 | few),
@@ -167,7 +169,7 @@ impl Out {
         }
     }
 
-    /// The fields of several maps as one, behind those that the caller writes; `more` is their number.
+    /// Writes one map that has `more` fields from `write`, followed by the fields of all `maps`.
     fn joined(&mut self, more: u16, maps: &[Vec<u8>], write: impl FnOnce(&mut Out) -> Result<()>) -> Result<()> {
         let mut fields = Vec::new();
         let mut count = u64::from(more);
@@ -182,15 +184,15 @@ impl Out {
         Ok(())
     }
 
-    /// An array's values follow.
+    /// Writes the header of an array.
     fn array(&mut self, length: usize) -> Result<()> {
-        // the head of an array with so many values; each nil has one byte
+        // Encode an array of nils, which take one byte each, and keep only its header.
         let head = msgpack::to_vec(&vec![(); length])?;
         self.0.extend_from_slice(&head[..head.len() - length]);
         Ok(())
     }
 
-    /// The fields of an entry. Those of `proxy-defaults` stand in a byte string of their own.
+    /// Writes the fields of an entry. Those of `proxy-defaults` are wrapped in a byte string.
     fn entry(&mut self, entry: &ConfigEntry) -> Result<()> {
         let fields = entry.encoded()?;
         if entry.kind() == Kind::ProxyDefaults {
@@ -201,7 +203,7 @@ impl Out {
     }
 }
 
-/// Values back to back, as they are read.
+/// Reads concatenated MessagePack values.
 struct In<'a>(&'a [u8]);
 
 impl<'a> In<'a> {
@@ -211,16 +213,16 @@ impl<'a> In<'a> {
         Ok(value)
     }
 
-    /// The next value as it stands.
+    /// Returns the next value without decoding it.
     fn raw(&mut self) -> Result<&'a [u8]> {
         let (value, rest) = self.0.split_at(msgpack::value_len(self.0)?);
         self.0 = rest;
         Ok(value)
     }
 
-    /// How many elements the next container has; they follow.
+    /// Reads the header of a map or array and returns its length.
     fn container(&mut self) -> Result<u64> {
-        let bad = || Error("a container is missing".into());
+        let bad = || Error("expected a map or an array".into());
         let (&marker, rest) = self.0.split_first().ok_or_else(bad)?;
         if marker == 0xc0 {
             self.0 = rest;
@@ -237,7 +239,7 @@ impl<'a> In<'a> {
         Ok(if length.is_empty() { shape.fixed } else { counted })
     }
 
-    /// The fields of the next map.
+    /// Reads a map and returns its keys with their undecoded values.
     fn fields(&mut self) -> Result<Vec<(String, &'a [u8])>> {
         let count = self.container()?;
         let mut fields = Vec::new();
@@ -358,7 +360,7 @@ impl Packed for IndexedConfigEntries {
     }
 }
 
-/// The kind that was asked for, or the one that the next entry names.
+/// Returns the requested kind or, if that is empty, the kind that the next entry names.
 fn own_kind(asked: &str, bytes: &[u8]) -> Result<String> {
     #[derive(Default, Deserialize)]
     #[serde(rename_all = "PascalCase", default)]
@@ -370,7 +372,7 @@ fn own_kind(asked: &str, bytes: &[u8]) -> Result<String> {
     }
     match msgpack::from_prefix::<Named>(bytes) {
         Ok((named, _)) => Ok(named.kind),
-        // those of one kind alone stand in a byte string
+        // Only `proxy-defaults` is wrapped in a byte string.
         Err(_) => Ok(Kind::ProxyDefaults.name().to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! Compiling a chain: entries are looked up as the way leads to them.
+//! Discovery chain compiler. Config entries are looked up as the traversal reaches them.
 
 use super::{Chain, ChainFailover, ChainRoute, ChainSplit, Node, Resolved, Target};
 use crate::budget::Exceeded;
@@ -16,16 +16,16 @@ use std::sync::Arc;
 use tribune_types::service::MeshGateway;
 use tribune_types::{GoDuration, go_quote};
 
-/// The only namespace and the only partition of this edition.
+/// The only namespace and partition; others are Consul Enterprise features.
 const DEFAULT: &str = "default";
 
-/// How long a connection may take unless something else is said.
+/// Default connect timeout.
 const CONNECT_TIMEOUT: GoDuration = GoDuration::secs(5);
 
-/// Most splitters that lead to each other: each takes a piece of the stack.
+/// Maximum nesting depth of splitters. Each level uses a stack frame.
 const MAX_DEPTH: usize = 64;
 
-/// Most parts of a splitter with those of the splitters behind it: a smaller part of the requests has no weight.
+/// Maximum number of splits after flattening. With more, the weight of a split would round to zero.
 const MAX_SPLITS: usize = 10_000;
 
 /// Limits the memory, and with it the time, that compiling one chain takes.
@@ -91,30 +91,30 @@ impl Budget {
     }
 }
 
-/// What is to be compiled.
+/// The input to [`compile`].
 #[derive(Clone, Debug, Default)]
 pub struct Request {
-    /// The service.
+    /// Name of the service.
     pub service: String,
-    /// Where requests come from.
+    /// Datacenter in which the chain is evaluated.
     pub datacenter: String,
-    /// Names in the mesh end with it.
+    /// Trust domain, used as the suffix of SNI names.
     pub trust_domain: String,
-    /// Holds in the place of what entries say, unless it is empty.
+    /// Overrides the mesh gateway mode of the entries, unless empty.
     pub mesh_gateway: MeshGateway,
-    /// Holds in the place of what entries say, unless it is empty.
+    /// Overrides the protocol of the entries, unless empty.
     pub protocol: String,
-    /// Holds in the place of what entries say, unless it is zero.
+    /// Overrides the connect timeout of the entries, unless zero.
     pub connect_timeout: GoDuration,
-    /// Virtual addresses of the service, if it has any: those that the servers gave, and others.
+    /// The automatically and the manually assigned virtual IPs of the service.
     pub virtual_ips: [Option<Vec<String>>; 2],
 }
 
-/// Compiles the chain of a service.
+/// Compiles the discovery chain of a service.
 ///
 /// # Errors
-/// Entries that contradict each other, in the reference's words (`spec/mesh.md` 1). Sets that passed
-/// [`graph::check`](crate::graph::check) at every change have none.
+/// Returns Consul's error message if the entries conflict (`spec/mesh.md` 1). This cannot happen if
+/// every change passed [`graph::check`](crate::graph::check).
 pub fn compile(entries: &dyn Entries, request: &Request) -> Result<Chain, String> {
     let mut budget = Budget::READ;
     compile_within(entries, request, &mut budget)
@@ -140,7 +140,7 @@ pub(crate) fn compile_within(entries: &dyn Entries, request: &Request, budget: &
     compiler.finish(start)
 }
 
-/// Some instances of a service somewhere.
+/// Identifies a chain target: a service subset in a datacenter or peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Place {
     service: String,
@@ -159,7 +159,7 @@ impl Place {
         }
     }
 
-    /// The name that others ask for to reach it.
+    /// Returns the SNI name of the target.
     fn sni(&self, trust_domain: &str) -> String {
         let Place { service, subset, datacenter, .. } = self;
         let subset = if subset.is_empty() { String::new() } else { format!("{subset}.") };
@@ -167,7 +167,7 @@ impl Place {
     }
 }
 
-/// What of the request made a difference.
+/// The overrides of the request that changed the result.
 #[derive(Default)]
 struct Changed {
     mesh_gateway: bool,
@@ -182,13 +182,13 @@ struct Compiler<'a> {
     /// The key of each splitter node, after those it leads to, with the size of the settings of each of its splits.
     splitters: Vec<(String, Vec<usize>)>,
     proxies: Option<&'a ProxyDefaults>,
-    /// The protocol that was asked for knows no routers and splitters.
+    /// The override protocol is not HTTP-based, so routers and splitters are ignored.
     flat: bool,
-    /// The one that all services share.
+    /// The protocol shared by all services in the chain.
     protocol: String,
     nodes: BTreeMap<String, Node>,
     targets: BTreeMap<String, Target>,
-    /// There is a router or a splitter.
+    /// Whether the chain has a router or a splitter.
     is_routed: bool,
     changed: Changed,
 }
@@ -203,7 +203,7 @@ impl Compiler<'_> {
         Place { service: service.into(), subset: subset.into(), datacenter, peer: String::new() }
     }
 
-    /// An entry that counts for HTTP alone.
+    /// Looks up a router or splitter. Returns `None` if the override protocol disables them.
     fn routing(&mut self, kind: Kind, name: &str) -> Option<Arc<crate::ConfigEntry>> {
         let found = self.entries.named(kind, name)?;
         if self.flat {
@@ -214,7 +214,7 @@ impl Compiler<'_> {
         Some(found)
     }
 
-    /// The key of the first node.
+    /// Builds the start node and returns its key.
     fn start(&mut self) -> Result<String, String> {
         let service = self.request.service.clone();
         let router = self.routing(Kind::ServiceRouter, &service);
@@ -243,7 +243,7 @@ impl Compiler<'_> {
         Ok(key)
     }
 
-    /// All services of a chain speak the same.
+    /// Records the protocol of a service. All services in a chain must use the same one.
     fn note_protocol(&mut self, service: &str) -> Result<(), String> {
         let protocol = protocol_of(self.entries, self.proxies, service);
         self.budget.charge_nodes(protocol.len())?;
@@ -268,7 +268,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// The node of a splitter, if the service has one.
+    /// Builds the splitter node of a service and returns its key, or `None` if it has no splitter.
     fn splitter(&mut self, service: &str, depth: usize) -> Result<Option<String>, String> {
         let mut node =
             Node { kind: "splitter".into(), name: format!("{service}.{DEFAULT}.{DEFAULT}"), ..Node::default() };
@@ -281,10 +281,10 @@ impl Compiler<'_> {
         if depth == MAX_DEPTH {
             let chain = go_quote(&self.request.service);
             return refuse(format!(
-                "discovery chain {chain} has more than {MAX_DEPTH} splitters that lead to each other"
+                "discovery chain {chain} has more than {MAX_DEPTH} nested splitters"
             ));
         }
-        // it is there before those behind it are, so that a circle ends
+        // Insert the node before recursing, so that a cycle terminates.
         self.budget.charge_nodes(size_of::<Node>() + 3 * key.len())?;
         self.nodes.insert(key.clone(), node.clone());
         let mut sizes = Vec::with_capacity(splitter.splits.len());
@@ -299,7 +299,7 @@ impl Compiler<'_> {
                 Some(key) => key,
                 None => {
                     let next = self.resolver(self.place(named, &split.service_subset), false)?;
-                    // only one can hold for all parts
+                    // A splitter has a single load balancer: the first hash-based one wins.
                     if node.load_balancer.is_none() {
                         let balancer = self.nodes.get(&next).and_then(|node| node.load_balancer.as_ref());
                         if let Some(balancer) = balancer.filter(|balancer| balancer.is_hash_based()) {
@@ -322,12 +322,12 @@ impl Compiler<'_> {
         Ok(Some(key))
     }
 
-    /// The key of a resolver's node; `aside` is one that answers in the place of another, which gets no node and whose target's
-    /// id is returned instead.
+    /// Builds a resolver node and returns its key. With `for_failover`, it adds only the target and
+    /// returns the target's ID.
     fn resolver(&mut self, mut place: Place, aside: bool) -> Result<String, String> {
         let mut seen: Vec<String> = Vec::new();
         let unsaid = ServiceResolver::default();
-        // entries are looked at where they are: one may be asked for each of its many targets
+        // Entries are borrowed, not cloned: one may be looked up once for each of its many targets.
         let (stored, id) = loop {
             let id = place.id();
             self.budget.charge_nodes(size_of::<String>() + id.len())?;
@@ -401,7 +401,7 @@ impl Compiler<'_> {
         Ok(key)
     }
 
-    /// The place that an entry leads to from another one: service, subset, datacenter and peer, where they are named.
+    /// Returns `from` with the non-empty ones of service, subset, datacenter and peer replaced.
     fn moved(&self, from: &Place, [service, subset, datacenter, peer]: [&str; 4]) -> Place {
         let mut place = from.clone();
         if !service.is_empty() && service != place.service {
@@ -422,7 +422,7 @@ impl Compiler<'_> {
         place
     }
 
-    /// Ids of the targets that answer in the place of another.
+    /// Adds the failover targets and returns their IDs.
     fn failover_targets(&mut self, place: &Place, failover: &Failover) -> Result<Vec<String>, String> {
         let Failover { service, service_subset, datacenters, targets, .. } = failover;
         let moves: Vec<[&str; 4]> = if !datacenters.is_empty() {
@@ -444,7 +444,7 @@ impl Compiler<'_> {
         Ok(ids)
     }
 
-    /// What entries say about some instances.
+    /// Builds a target from its resolver and the service and proxy defaults.
     fn target(&mut self, place: &Place, resolver: &ServiceResolver) -> Result<Target, String> {
         let request = self.request;
         let (stored, unsaid) = (self.entries.named(Kind::ServiceDefaults, &place.service), ServiceDefaults::default());
@@ -545,7 +545,8 @@ impl Compiler<'_> {
         })
     }
 
-    /// A name for what the request changed, so that proxies can tell chains of one service apart.
+    /// Returns a hash of the applied overrides, so that proxies can distinguish chains of the same
+    /// service.
     fn customization(&self) -> String {
         let Changed { mesh_gateway, protocol, connect_timeout } = self.changed;
         if !mesh_gateway && !protocol && !connect_timeout {
@@ -558,7 +559,7 @@ impl Compiler<'_> {
         format!("{:08x}", u32::from_be_bytes(hash.into()))
     }
 
-    /// Puts the parts of splitters that others lead to in the place of those that lead there.
+    /// Replaces each split that points to another splitter with that splitter's splits.
     fn flatten(&mut self) -> Result<(), String> {
         // There are no cycles by now, so a splitter comes after all that it leads to.
         let mut flat_sizes: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -574,7 +575,7 @@ impl Compiler<'_> {
                 if flat.len() + inner_sizes.len() > MAX_SPLITS {
                     let chain = go_quote(&self.request.service);
                     return refuse(format!(
-                        "discovery chain {chain} splits requests into more than {MAX_SPLITS} parts"
+                        "discovery chain {chain} has more than {MAX_SPLITS} splits"
                     ));
                 }
                 for (inner, inner_size) in self.nodes[&split.next_node].splits.iter().zip(inner_sizes) {
@@ -596,7 +597,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Drops nodes and targets that nothing leads to any more.
+    /// Removes the nodes that are unreachable from `start`.
     fn keep_reachable(&mut self, start: &str) {
         let (mut reached, mut todo) = (BTreeSet::new(), vec![start.to_owned()]);
         while let Some(key) = todo.pop() {
@@ -607,7 +608,7 @@ impl Compiler<'_> {
     }
 }
 
-/// Where requests go that no route is for.
+/// Returns the catch-all route for requests that match no other route.
 fn rest_route(service: &str) -> Route {
     let http = HttpMatch { path_prefix: "/".into(), ..HttpMatch::default() };
     let destination = RouteDestination {
@@ -619,9 +620,9 @@ fn rest_route(service: &str) -> Route {
     Route { matching: Some(RouteMatch { http: Some(http) }), destination: Some(destination) }
 }
 
-/// Refuses splitters that lead back to themselves.
+/// Rejects cycles between splitters.
 fn check_circles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), String> {
-    /// Goes on from the end of a way; what is done leads to no circle.
+    /// Searches depth-first from the end of `path`. Nodes in `done` are known to reach no cycle.
     fn walk<'a>(
         nodes: &'a BTreeMap<String, Node>,
         way: &mut Vec<&'a str>,
@@ -647,7 +648,7 @@ fn check_circles(nodes: &BTreeMap<String, Node>, start: &str) -> Result<(), Stri
     walk(nodes, &mut vec![start], &mut BTreeSet::new())
 }
 
-/// The definition of a part behind another one, with the headers of both.
+/// Returns the definition of a nested split, with the header modifiers of both splits.
 fn merged(inner: Option<&Split>, outer: Option<&Split>) -> Option<Split> {
     let (Some(inner), Some(outer)) = (inner, outer) else { return inner.or(outer).cloned() };
     let mut split = inner.clone();
@@ -656,7 +657,7 @@ fn merged(inner: Option<&Split>, outer: Option<&Split>) -> Option<Split> {
     Some(split)
 }
 
-/// Both changes, the second one over the first.
+/// Merges two header modifiers. The second takes precedence.
 fn merge_headers(first: Option<&HeaderModifiers>, second: Option<&HeaderModifiers>) -> Option<HeaderModifiers> {
     let some = |headers: Option<&HeaderModifiers>| headers.filter(|headers| !headers.is_idle()).cloned();
     let (Some(mut both), Some(second)) = (some(first), some(second)) else {

@@ -1,7 +1,8 @@
-//! Discovery chains: where requests for a service go, compiled from all entries that have a say (`spec/mesh.md` 10).
+//! Discovery chains: the routing graph of a service, compiled from its config entries
+//! (`spec/mesh.md` 10).
 //!
-//! A chain is a graph. A router leads to splitters and resolvers, a splitter to resolvers, a resolver names the target that
-//! answers and those that answer in its place.
+//! A router node points to splitters and resolvers, and a splitter to resolvers. A resolver names a
+//! primary target and its failover targets.
 
 mod compile;
 #[cfg(test)]
@@ -24,35 +25,35 @@ use tribune_types::requests::replies;
 use tribune_types::service::{MeshGateway, TransparentProxy};
 
 records! {
-    /// A compiled chain.
+    /// A compiled discovery chain.
     Chain {
-        /// The service.
+        /// Name of the service.
         "ServiceName" => service_name: String, always;
-        /// `default`.
+        /// Always `default`.
         "Namespace" => namespace: String, always;
-        /// `default`.
+        /// Always `default`.
         "Partition" => partition: String, always;
-        /// Where requests come from.
+        /// Datacenter in which the chain was evaluated.
         "Datacenter" => datacenter: String, always;
-        /// Names what the caller had changed; empty when nothing was.
+        /// Hash of the overrides that affected the chain; empty if none did.
         "CustomizationHash" => customization_hash: String;
-        /// Instances of the service answer, and nothing else is said.
+        /// Whether the chain resolves directly to the service, with no customization.
         "Default" => default: bool;
-        /// Protocol of all services in it.
+        /// Protocol shared by all services in the chain.
         "Protocol" => protocol: String;
-        /// Metadata of the service's defaults.
+        /// Metadata from the `service-defaults` entry.
         "ServiceMeta" => service_meta: Meta;
-        /// Additions to what proxies are told.
+        /// Envoy extensions from the proxy and service defaults.
         "EnvoyExtensions" => envoy_extensions: Vec<EnvoyExtension>;
-        /// The node that requests come to first.
+        /// Key of the first node.
         "StartNode" => start_node: String;
         /// Nodes by `<type>:<name>`.
         "Nodes" => nodes: BTreeMap<String, Node>;
         /// Targets by id.
         "Targets" => targets: BTreeMap<String, Target>;
-        /// Virtual addresses that the servers gave.
+        /// Virtual IPs assigned by the servers.
         "AutoVirtualIPs" => auto_virtual_ips: Option<Vec<String>>, always;
-        /// Virtual addresses that others gave.
+        /// Manually assigned virtual IPs.
         "ManualVirtualIPs" => manual_virtual_ips: Option<Vec<String>>, always;
     }
 
@@ -60,114 +61,114 @@ records! {
     Node {
         /// `router`, `splitter` or `resolver`.
         "Type" => kind: String, always;
-        /// Its name: that of a service or the id of a target.
+        /// The name of a service or the ID of a target.
         "Name" => name: String, always;
-        /// Ways of a router; the first one that matches counts.
+        /// Routes of a router. The first match wins.
         "Routes" => routes: Vec<ChainRoute>;
-        /// Parts of a splitter.
+        /// Splits of a splitter.
         "Splits" => splits: Vec<ChainSplit>;
-        /// What a resolver comes to.
+        /// Settings of a resolver.
         "Resolver" => resolver: Option<Resolved>;
-        /// How an instance is chosen.
+        /// Load balancing policy.
         "LoadBalancer" => load_balancer: Option<LoadBalancer>;
     }
 
-    /// A way of a router.
+    /// A route of a router node.
     ChainRoute {
-        /// As it was written.
+        /// The route as written in the config entry.
         "Definition" => definition: Option<Route>;
-        /// Where it leads.
+        /// Key of the node that receives matching requests.
         "NextNode" => next_node: String;
     }
 
-    /// A part of a splitter.
+    /// A split of a splitter node.
     ChainSplit {
-        /// As it was written.
+        /// The split as written in the config entry.
         "Definition" => definition: Option<Split>;
-        /// Per cent of the requests.
+        /// Percentage of requests.
         "Weight" => weight: Weight;
-        /// Where they go.
+        /// Key of the node that receives them.
         "NextNode" => next_node: String;
     }
 
-    /// What a resolver comes to.
+    /// The settings of a resolver node.
     Resolved {
-        /// How long a connection may take.
+        /// Timeout for establishing a connection.
         "ConnectTimeout" => connect_timeout: GoDuration;
-        /// No entry says anything.
+        /// Whether the resolver has only default settings.
         "Default" => default: bool;
-        /// How long an answer may take.
+        /// Timeout for receiving a response.
         "RequestTimeout" => request_timeout: Nanos;
-        /// Who answers.
+        /// ID of the primary target.
         "Target" => target: String;
-        /// Who answers while nobody there can.
+        /// Targets to use when the primary has no healthy instances.
         "Failover" => failover: Option<ChainFailover>;
     }
 
-    /// Who answers while nobody else can.
+    /// The failover settings of a resolver node.
     ChainFailover {
-        /// Targets in their order.
+        /// Target IDs in priority order.
         "Targets" => targets: Vec<String>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Policy" => policy: Option<FailoverPolicy>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Regions" => regions: Vec<String>;
     }
 
-    /// Some instances of a service somewhere.
+    /// A set of service instances in one datacenter or peer.
     Target {
-        /// How long a connection may take.
+        /// Timeout for establishing a connection.
         "ConnectTimeout" => connect_timeout: GoDuration;
         /// `[subset.]service.default.default.<datacenter>`.
         "ID" => id: String;
-        /// The service.
+        /// Name of the service.
         "Service" => service: String;
-        /// A subset of it.
+        /// Name of the subset.
         "ServiceSubset" => service_subset: String;
-        /// `default`.
+        /// Always `default`.
         "Namespace" => namespace: String;
-        /// `default`.
+        /// Always `default`.
         "Partition" => partition: String;
-        /// Where it is; empty for a peer's.
+        /// Datacenter of the instances; empty for an imported service.
         "Datacenter" => datacenter: String;
-        /// The peer that it comes from.
+        /// Peer that the service is imported from.
         "Peer" => peer: String;
         /// Region and zone of the peer.
         "Locality" => locality: Option<Value>;
-        /// How traffic gets there.
+        /// Mesh gateway mode for reaching the target.
         "MeshGateway" => mesh_gateway: MeshGateway;
-        /// What holds for its instances.
+        /// Definition of the subset.
         "Subset" => subset: Subset;
         /// Whether instances are dialed directly.
         "TransparentProxy" => transparent_proxy: TransparentProxy;
-        /// It is outside of the mesh.
+        /// Whether the target is outside the mesh.
         "External" => external: bool;
-        /// Name for which it is asked.
+        /// SNI name to send when connecting.
         "SNI" => sni: String;
-        /// Its name in the mesh, whatever it is asked for.
+        /// Name of the target in the mesh. Unlike `sni`, an external SNI does not change it.
         "Name" => name: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "PrioritizeByLocality" => prioritize_by_locality: Option<PrioritizeByLocality>;
     }
 }
 
 records! {
-    /// What a caller wants to be different from what entries say.
+    /// Overrides that a caller applies to the config entries.
     Overrides {
-        /// How traffic leaves the datacenter.
+        /// Mesh gateway mode.
         "OverrideMeshGateway" => override_mesh_gateway: MeshGateway;
         /// Protocol of the chain.
         "OverrideProtocol" => override_protocol: String;
-        /// How long a connection may take.
+        /// Timeout for establishing a connection.
         "OverrideConnectTimeout" => override_connect_timeout: GoDuration;
     }
 }
 
 impl Overrides {
-    /// Reads a body; unknown keys are passed over.
+    /// Parses a request body, ignoring unknown keys.
     ///
     /// # Errors
-    /// Values of the wrong type.
+    /// Returns an error if a value has the wrong type.
     pub fn read(raw: Value) -> Result<Overrides, String> {
         let (fitted, _) = fit_known(raw, &Overrides::SHAPE)?;
         Overrides::deserialize(fitted).map_err(|error| error.to_string())
@@ -175,16 +176,16 @@ impl Overrides {
 }
 
 replies! {
-    /// A compiled chain.
+    /// The response to a discovery chain query.
     DiscoveryChainResponse {
-        /// The chain.
+        /// The compiled chain.
         chain: Option<Chain>,
     }
 }
 
 impl Chain {
-    /// The targets in the datacenter where requests come from. Connections for others cannot be passed on by who sees only their names: a
-    /// gateway for peers.
+    /// Returns the targets in the chain's own datacenter. A mesh gateway that routes peer traffic
+    /// by SNI cannot forward to any others.
     pub fn near_targets(&self) -> impl Iterator<Item = &Target> {
         let is_near = |target: &&Target| target.datacenter == self.datacenter && target.peer.is_empty();
         self.targets.values().filter(is_near)
@@ -192,12 +193,12 @@ impl Chain {
 }
 
 impl Node {
-    /// What other nodes call it.
+    /// Returns the key by which other nodes refer to this one.
     pub fn key(&self) -> String {
         format!("{}:{}", self.kind, self.name)
     }
 
-    /// Keys of the nodes that it leads to.
+    /// Returns the keys of the nodes that this one points to.
     pub fn next(&self) -> impl Iterator<Item = &String> {
         let routes = self.routes.iter().map(|route| &route.next_node);
         routes.chain(self.splits.iter().map(|split| &split.next_node))

@@ -1,5 +1,5 @@
-//! Scenarios: sets of entries, and the chain that they come to. The same files are compared with the reference's answers by
-//! the tests of the whole binary.
+//! Golden tests: each scenario has config entries and the chain that they compile to. The
+//! integration tests compare the same files with Consul's responses.
 
 use super::{Chain, Request, compile};
 use crate::tests::{entry, store};
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use tribune_types::GoDuration;
 use tribune_types::service::MeshGateway;
 
-/// What a scenario asks for besides the service.
+/// The request parameters of a scenario, other than the service.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Ask {
@@ -43,7 +43,7 @@ fn compiled(scenario: &Value) -> Chain {
 #[test]
 fn scenarios_come_to_their_chains() {
     let files = scenarios();
-    assert!(files.len() > 10, "the scenarios are found");
+    assert!(files.len() > 10, "scenario files are missing");
     for path in files {
         let text = std::fs::read_to_string(&path).unwrap();
         let mut scenario: Value = serde_json::from_str(&text).unwrap();
@@ -73,7 +73,8 @@ fn the_work_grows_as_the_places_of_a_failover_do() {
         };
         (0..5).map(|_| run()).min().unwrap()
     };
-    // sixteen times the places took a hundred times as long when each of them copied all
+    // Regression test: when each target cloned the whole entry, 16 times the targets took 100 times
+    // as long.
     let (few, many) = (time(250), time(4000));
     assert!(many < few * 50, "{few:?} {many:?}");
 }

@@ -1,4 +1,5 @@
-//! `api-gateway`, its routes, and what the leader binds of them (`spec/mesh.md` 2.11).
+//! The `api-gateway`, `bound-api-gateway`, `http-route` and `tcp-route` config entries
+//! (`spec/mesh.md` 2.11).
 
 use super::parts::*;
 use super::{Rules, entries};
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tribune_types::{Timestamp, go_quote};
 
-/// Has no settings in this edition.
+/// A placeholder for a Consul Enterprise setting. It has no fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nothing {}
 
@@ -16,248 +17,249 @@ impl Shaped for Nothing {
 }
 
 entries! {
-    /// A way into the mesh whose routes are entries of their own.
+    /// An API gateway. Its routes are separate entries.
     ApiGateway {
-        /// Its ports.
+        /// Listeners of the gateway.
         "Listeners" => listeners: Vec<ApiListener>, always;
-        /// What the leader says of it.
+        /// Status written by the leader.
         "Status" => status: Status;
     }
 
-    /// What the leader has bound to the ports of a gateway.
+    /// The routes that the leader has bound to the listeners of a gateway.
     BoundApiGateway {
-        /// Its ports.
+        /// Listeners with their bindings.
         "Listeners" => listeners: Vec<BoundListener>, always;
-        /// Routes by the services that they lead to.
+        /// Bound routes by destination service.
         "Services" => services: BTreeMap<String, Vec<Reference>>, always;
     }
 
-    /// Where HTTP requests at a gateway go.
+    /// Routes HTTP requests at an API gateway.
     HttpRoute {
-        /// The gateways.
+        /// Gateways to bind to.
         "Parents" => parents: Vec<Reference>, always;
-        /// The first one that matches counts.
+        /// Routing rules. The first match wins.
         "Rules" => rules: Vec<HttpRule>, always;
-        /// Names under which they are asked for.
+        /// Hostnames that the route serves.
         "Hostnames" => hostnames: Vec<String>, always;
-        /// What the leader says of it.
+        /// Status written by the leader.
         "Status" => status: Status;
     }
 
-    /// Where connections at a gateway go.
+    /// Routes TCP connections at an API gateway.
     TcpRoute {
-        /// The gateways.
+        /// Gateways to bind to.
         "Parents" => parents: Vec<Reference>, always;
-        /// The service.
+        /// Destination service; at most one.
         "Services" => services: Vec<TcpService>, always;
-        /// What the leader says of it.
+        /// Status written by the leader.
         "Status" => status: Status;
     }
 }
 
 records! {
-    /// Another entry, or a part of one.
+    /// A reference to another entry or to a section of it.
     Reference {
-        /// Its kind.
+        /// Kind of the entry.
         "Kind" => kind: String, always;
-        /// Its name.
+        /// Name of the entry.
         "Name" => name: String, always;
-        /// The part.
+        /// Section within the entry, such as a listener.
         "SectionName" => section_name: String, always;
     }
 
-    /// What the leader says of an entry.
+    /// The status that the leader writes to an entry.
     Status {
-        /// One thing after the other.
+        /// The status conditions.
         "Conditions" => conditions: Vec<Condition>, always;
     }
 
-    /// Something that the leader says of an entry.
+    /// One status condition.
     Condition {
-        /// What it is about.
+        /// Type of the condition, such as `Accepted`.
         "Type" => kind: String, always;
         /// `True`, `False` or `Unknown`.
         "Status" => status: String, always;
-        /// Why, in one word.
+        /// Machine-readable reason.
         "Reason" => reason: String, always;
-        /// Why, for people.
+        /// Human-readable explanation.
         "Message" => message: String, always;
-        /// The part that it is about.
+        /// Resource that the condition applies to.
         "Resource" => resource: Option<Reference>, always;
-        /// Since when.
+        /// Time of the last change.
         "LastTransitionTime" => last_transition_time: Option<Timestamp>, always;
     }
 
-    /// A port of a gateway.
+    /// A listener of an API gateway.
     ApiListener {
-        /// Its name.
+        /// Name of the listener.
         "Name" => name: String, always;
-        /// The name under which it is asked for; all when empty.
+        /// Hostname that it serves; any if empty.
         "Hostname" => hostname: String, always;
-        /// Its number.
+        /// Port to listen on.
         "Port" => port: i64, always;
         /// `http` or `tcp`.
         "Protocol" => protocol: String, always;
-        /// Certificates.
+        /// TLS settings.
         "TLS" => tls: ApiTls;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Override" => override_policy: Option<ApiPolicy>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Default" => default_policy: Option<ApiPolicy>;
     }
 
-    /// Tokens that requests need at a gateway; Enterprise.
+    /// The JWT policy of a listener (Consul Enterprise only).
     ApiPolicy {
-        /// Nothing that this edition knows.
+        /// Not supported.
         "JWT" => jwt: Option<Nothing>;
     }
 
-    /// Certificates of a port.
+    /// The TLS settings of a listener.
     ApiTls {
-        /// Entries that hold them.
+        /// References to certificate entries.
         "Certificates" => certificates: Vec<Reference>, always;
-        /// Newest version.
+        /// Maximum TLS version.
         "MaxVersion" => max_version: String, always;
-        /// Oldest version.
+        /// Minimum TLS version.
         "MinVersion" => min_version: String, always;
-        /// Ciphers up to TLS 1.2.
+        /// Cipher suites for TLS 1.2 and earlier.
         "CipherSuites" => cipher_suites: Vec<String>, always;
     }
 
-    /// What is bound to a port.
+    /// The routes and certificates bound to a listener.
     BoundListener {
-        /// Its name.
+        /// Name of the listener.
         "Name" => name: String, always;
-        /// Routes.
+        /// Bound routes.
         "Routes" => routes: Vec<Reference>, always;
-        /// Certificates.
+        /// Bound certificates.
         "Certificates" => certificates: Vec<Reference>, always;
     }
 
-    /// A way for some requests.
+    /// A rule of an HTTP route.
     HttpRule {
-        /// What is done to them.
+        /// Request filters.
         "Filters" => filters: HttpFilters;
-        /// What is done to their answers.
+        /// Response filters.
         "ResponseFilters" => response_filters: ResponseFilters;
-        /// Which ones: one of these must hold.
+        /// Match criteria, one of which must match.
         "Matches" => matches: Vec<RequestMatch>, always;
-        /// Where they go.
+        /// Destination services.
         "Services" => services: Vec<HttpService>, always;
     }
 
-    /// What must hold of a request.
+    /// Conditions on an HTTP request.
     RequestMatch {
-        /// Headers.
+        /// Header conditions.
         "Headers" => headers: Vec<TextMatch>, always;
-        /// Method; all when empty.
+        /// Method; any if empty.
         "Method" => method: String, always;
-        /// Path.
+        /// Path condition.
         "Path" => path: PathMatch;
-        /// Parameters.
+        /// Query parameter conditions.
         "Query" => query: Vec<TextMatch>, always;
     }
 
-    /// What must hold of a path.
+    /// A condition on the request path.
     PathMatch {
         /// `exact`, `prefix` or `regex`.
         "Match" => kind: String, always;
-        /// With this.
+        /// Value to compare with.
         "Value" => value: String, always;
     }
 
-    /// What must hold of a header or parameter.
+    /// A condition on a header or query parameter.
     TextMatch {
         /// `exact`, `prefix`, `present`, `regex` or `suffix`.
         "Match" => kind: String, always;
-        /// Its name.
+        /// Name of the header or parameter.
         "Name" => name: String, always;
-        /// With this.
+        /// Value to compare with.
         "Value" => value: String, always;
     }
 
-    /// What is done to requests.
+    /// Filters applied to requests.
     HttpFilters {
-        /// Changes of headers.
+        /// Header modifications.
         "Headers" => headers: Vec<HeaderFilter>, always;
-        /// Another path.
+        /// Path rewrite.
         "URLRewrite" => url_rewrite: Option<UrlRewrite>, always;
-        /// When they are tried again.
+        /// Retry policy.
         "RetryFilter" => retry_filter: Option<RetryFilter>, always;
-        /// How long they may take.
+        /// Timeouts.
         "TimeoutFilter" => timeout_filter: Option<TimeoutFilter>, always;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "JWT" => jwt: Option<Nothing>, always;
     }
 
-    /// What is done to answers.
+    /// Filters applied to responses.
     ResponseFilters {
-        /// Changes of headers.
+        /// Header modifications.
         "Headers" => headers: Vec<HeaderFilter>, always;
     }
 
-    /// Changes of headers.
+    /// Modifications to HTTP headers.
     HeaderFilter {
-        /// Added to what is there.
+        /// Headers to append.
         "Add" => add: Meta, always;
-        /// Names that are taken out.
+        /// Names of headers to remove.
         "Remove" => remove: Vec<String>, always;
-        /// Put in the place of what is there.
+        /// Headers to set, replacing existing values.
         "Set" => set: Meta, always;
     }
 
-    /// Another path.
+    /// A path rewrite.
     UrlRewrite {
-        /// Stands in the place of the part that matched.
+        /// Replacement for the matched part of the path.
         "Path" => path: String, always;
     }
 
-    /// When requests are tried again.
+    /// A retry policy.
     RetryFilter {
-        /// How often.
+        /// Maximum number of retries.
         "NumRetries" => num_retries: u32, always;
-        /// In these cases.
+        /// Conditions that trigger a retry.
         "RetryOn" => retry_on: Vec<String>, always;
-        /// After these answers.
+        /// Response status codes that trigger a retry.
         "RetryOnStatusCodes" => retry_on_status_codes: Vec<u32>, always;
-        /// When no connection came about.
+        /// Retries when connecting fails.
         "RetryOnConnectFailure" => retry_on_connect_failure: bool, always;
     }
 
-    /// How long requests may take.
+    /// Request timeouts.
     TimeoutFilter {
-        /// Until the answer is there.
+        /// Timeout for receiving the response.
         "RequestTimeout" => request_timeout: Nanos, always;
-        /// While nothing moves.
+        /// Maximum time that a request may be idle.
         "IdleTimeout" => idle_timeout: Nanos, always;
     }
 
-    /// A service that requests go to.
+    /// A destination service of an HTTP rule.
     HttpService {
-        /// Its name.
+        /// Name of the service.
         "Name" => name: String, always;
-        /// Its part of them, beside the weights of the others.
+        /// Weight relative to the rule's other services.
         "Weight" => weight: i64, always;
-        /// What is done to its requests.
+        /// Filters for requests to this service.
         "Filters" => filters: HttpFilters;
-        /// What is done to its answers.
+        /// Filters for responses from this service.
         "ResponseFilters" => response_filters: ResponseFilters;
     }
 
-    /// A service that connections go to.
+    /// The destination service of a TCP route.
     TcpService {
-        /// Its name.
+        /// Name of the service.
         "Name" => name: String, always;
     }
 }
 
-/// Kinds of certificates.
+/// Entry kinds that hold certificates.
 const CERTIFICATES: [&str; 2] = ["file-system-certificate", "inline-certificate"];
 
-/// Kind of the gateways that routes belong to.
+/// The only kind that a route can have as its parent.
 pub const API_GATEWAY: &str = "api-gateway";
 
-/// Small letters, digits and dashes, in parts between dots.
+/// Returns whether `name` consists of dot-separated labels of lowercase letters, digits and inner
+/// dashes.
 fn is_listener_name(name: &str) -> bool {
     let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     name.split('.')
@@ -340,7 +342,7 @@ impl Rules for ApiGateway {
 }
 
 impl Rules for BoundApiGateway {
-    /// Nobody but the leader writes it.
+    /// Accepts every entry, because only the leader writes this kind.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }

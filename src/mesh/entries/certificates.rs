@@ -1,5 +1,5 @@
-//! `inline-certificate`, `file-system-certificate` and `jwt-provider`: what gateways prove themselves with, and whose tokens
-//! are believed (`spec/mesh.md` 2.11, 2.12).
+//! The `inline-certificate`, `file-system-certificate` and `jwt-provider` config entries: TLS
+//! certificates for gateways, and trusted JWT issuers (`spec/mesh.md` 2.11, 2.12).
 
 use super::parts::*;
 use super::routing::count;
@@ -14,16 +14,16 @@ use tribune_types::secret::hidden;
 use tribune_types::{Blob, go_quote};
 
 entries! {
-    /// A certificate with its key.
+    /// A certificate and private key stored in the entry.
     InlineCertificate {
-        /// The certificate with its chain, PEM.
+        /// PEM-encoded certificate chain.
         "Certificate" => certificate: String, always;
-        /// The key, PEM.
+        /// PEM-encoded private key.
         #[debug("{}", hidden(private_key))]
         "PrivateKey" => private_key: String, always;
     }
 
-    /// A certificate in files of the gateway.
+    /// A certificate stored in files on the gateway's host.
     FileSystemCertificate {
         /// Path of the certificate.
         "Certificate" => certificate: String, always;
@@ -31,159 +31,159 @@ entries! {
         "PrivateKey" => private_key: String, always;
     }
 
-    /// Somebody whose tokens are believed.
+    /// A trusted JWT issuer.
     JwtProvider {
-        /// The keys that tokens are checked with.
+        /// JWKS used to verify signatures.
         "JSONWebKeySet" => json_web_key_set: Option<KeySet>;
-        /// What tokens must name as their issuer.
+        /// Required `iss` claim.
         "Issuer" => issuer: String;
-        /// Whom tokens must be for, one of these.
+        /// Accepted `aud` claims; one must match.
         "Audiences" => audiences: Vec<String>;
-        /// Where a token stands in a request.
+        /// Locations in a request to extract the token from.
         "Locations" => locations: Vec<TokenLocation>;
-        /// How the service is told what a token says.
+        /// Forwards the verified payload to the service.
         "Forwarding" => forwarding: Option<Forwarding>;
-        /// How far clocks may differ.
+        /// Allowed clock skew.
         "ClockSkewSeconds" => clock_skew_seconds: i64;
-        /// How many tokens are remembered.
+        /// Settings of the cache of verified tokens.
         "CacheConfig" => cache_config: Option<TokenCache>;
     }
 }
 
 records! {
-    /// Keys, here or elsewhere.
+    /// A JSON Web Key Set (JWKS), either local or remote.
     KeySet {
-        /// Here.
+        /// Keys given inline or in a file.
         "Local" => local: Option<LocalKeys>;
-        /// Elsewhere.
+        /// Keys fetched from a server.
         "Remote" => remote: Option<RemoteKeys>;
     }
 
-    /// Keys that proxies are told or find in a file.
+    /// A JWKS that is given inline or read from a file.
     LocalKeys {
-        /// The keys in base64.
+        /// Base64-encoded JWKS.
         "JWKS" => jwks: String;
-        /// A file beside the proxy.
+        /// Path of a JWKS file on the proxy's host.
         "Filename" => filename: String;
     }
 
-    /// Keys that proxies fetch.
+    /// A JWKS that proxies fetch over HTTP.
     RemoteKeys {
-        /// Where from.
+        /// URI of the JWKS.
         "URI" => uri: String;
-        /// How long that may take, milliseconds.
+        /// Timeout for the request, in milliseconds.
         "RequestTimeoutMs" => request_timeout_ms: i64;
-        /// How long they hold.
+        /// How long fetched keys are cached.
         "CacheDuration" => cache_duration: Nanos;
-        /// Before the first request needs them.
+        /// Fetches the keys before the first request needs them.
         "FetchAsynchronously" => fetch_asynchronously: bool;
-        /// The server is asked by its name.
+        /// Sends the host name as SNI.
         "UseSNI" => use_sni: bool;
-        /// When that is tried again.
+        /// Retry policy for failed fetches.
         "RetryPolicy" => retry_policy: Option<KeyRetries>;
-        /// How the server is found.
+        /// Envoy cluster settings for the JWKS server.
         "JWKSCluster" => jwks_cluster: Option<KeyCluster>;
     }
 
-    /// When fetching is tried again.
+    /// The retry policy for fetching a JWKS.
     KeyRetries {
-        /// How often.
+        /// Maximum number of retries.
         "NumRetries" => num_retries: i64;
-        /// Pauses.
+        /// Backoff between retries.
         "RetryPolicyBackOff" => retry_policy_back_off: Option<Pauses>;
     }
 
-    /// Pauses between attempts.
+    /// Backoff intervals between retries.
     Pauses {
-        /// The first.
+        /// Initial interval.
         "BaseInterval" => base_interval: Nanos;
-        /// The longest.
+        /// Maximum interval.
         "MaxInterval" => max_interval: Nanos;
     }
 
-    /// How a server of keys is found.
+    /// Envoy cluster settings for a JWKS server.
     KeyCluster {
         /// `STRICT_DNS`, `STATIC`, `LOGICAL_DNS`, `EDS` or `ORIGINAL_DST`.
         "DiscoveryType" => discovery_type: String;
-        /// Whom to believe.
+        /// CAs that verify the server.
         "TLSCertificates" => tls_certificates: Option<KeyAuthorities>;
-        /// How long a connection may take.
+        /// Timeout for establishing a connection.
         "ConnectTimeout" => connect_timeout: Nanos;
     }
 
-    /// Whom to believe that he is the server of keys.
+    /// The CAs that verify a JWKS server.
     KeyAuthorities {
-        /// What the proxy has.
+        /// CAs from a certificate provider of the proxy.
         "CaCertificateProviderInstance" => ca_certificate_provider_instance: Option<AuthorityInstance>;
-        /// What is named here.
+        /// CAs configured in this entry.
         "TrustedCA" => trusted_ca: Option<TrustedAuthority>;
     }
 
-    /// Authorities that a proxy has.
+    /// A certificate provider instance of the proxy.
     AuthorityInstance {
-        /// Its provider.
+        /// Name of the provider instance.
         "InstanceName" => instance_name: String;
-        /// Name there.
+        /// Name of the certificate within the provider.
         "CertificateName" => certificate_name: String;
     }
 
-    /// An authority, in one of these forms.
+    /// A trusted CA. Exactly one field must be set.
     TrustedAuthority {
-        /// A file beside the proxy.
+        /// Path of a file on the proxy's host.
         "Filename" => filename: String;
-        /// A variable of its environment.
+        /// Name of an environment variable of the proxy.
         "EnvironmentVariable" => environment_variable: String;
-        /// PEM.
+        /// PEM as a string.
         "InlineString" => inline_string: String;
-        /// PEM.
+        /// PEM as bytes.
         "InlineBytes" => inline_bytes: Blob;
     }
 
-    /// Where a token stands in a request, in one of these places.
+    /// The location of a JWT in a request. Exactly one field must be set.
     TokenLocation {
-        /// In a header.
+        /// A header.
         "Header" => header: Option<TokenHeader>;
-        /// In a parameter.
+        /// A query parameter.
         "QueryParam" => query_param: Option<TokenName>;
-        /// In a cookie.
+        /// A cookie.
         "Cookie" => cookie: Option<TokenName>;
     }
 
-    /// A header with a token.
+    /// A header that carries a JWT.
     TokenHeader {
-        /// Its name.
+        /// Header name.
         "Name" => name: String;
-        /// What stands before the token, such as `Bearer `.
+        /// Prefix before the token, such as `Bearer `.
         "ValuePrefix" => value_prefix: String;
-        /// The service gets it too.
+        /// Forwards the header to the service.
         "Forward" => forward: bool;
     }
 
-    /// A place with a name.
+    /// A query parameter or cookie that carries a JWT.
     TokenName {
-        /// The name.
+        /// Name of the parameter or cookie.
         "Name" => name: String;
     }
 
-    /// How a service is told what a token says.
+    /// Settings for forwarding the JWT payload to the service.
     Forwarding {
-        /// In this header.
+        /// Header that carries the payload.
         "HeaderName" => header_name: String;
-        /// Its base64 is padded.
+        /// Pads the base64-encoded payload.
         "PadForwardPayloadHeader" => pad_forward_payload_header: bool, always;
     }
 
-    /// How many tokens are remembered.
+    /// Settings of the cache of verified JWTs.
     TokenCache {
-        /// So many.
+        /// Maximum number of cached tokens.
         "Size" => size: i64;
     }
 }
 
-/// How far clocks may differ unless something else is said.
+/// Default allowed clock skew.
 const CLOCK_SKEW: i64 = 30;
 
-/// Shortest RSA key that proxies take, bits.
+/// Minimum RSA key size that proxies accept.
 const RSA_BITS: i64 = 2048;
 
 impl Rules for FileSystemCertificate {
@@ -230,7 +230,7 @@ impl LocalKeys {
         let Ok(keys) = STANDARD.decode(&self.jwks) else {
             return refuse("JWKS must be valid base64 encoded string");
         };
-        // an Envoy that cannot read them refuses the whole listener
+        // Envoy rejects the whole listener if it cannot parse the keys.
         let keys = serde_json::from_slice::<Value>(&keys).unwrap_or_default();
         match self.jwks.is_empty() || keys["keys"].is_array() {
             true => Ok(()),
@@ -239,19 +239,19 @@ impl LocalKeys {
     }
 }
 
-/// A server that keys are fetched from.
+/// The server that a remote JWKS is fetched from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyServer<'a> {
-    /// It speaks TLS.
+    /// Whether the scheme is `https`.
     pub is_tls: bool,
-    /// Its name or address.
+    /// Host name or IP address.
     pub host: &'a str,
-    /// Its port.
+    /// TCP port.
     pub port: u16,
 }
 
 impl RemoteKeys {
-    /// The server of the keys; none where the URI names none that a proxy could ask.
+    /// Parses the server from the URI. Returns `None` unless it is a valid HTTP or HTTPS URL.
     pub fn server(&self) -> Option<KeyServer<'_>> {
         let (scheme, rest) = self.uri.split_once("://")?;
         let is_tls = scheme.eq_ignore_ascii_case("https");
@@ -277,7 +277,7 @@ impl RemoteKeys {
         if self.server().is_none() {
             let quoted = go_quote(uri);
             return refuse(format!(
-                "Remote JWKS URI is invalid: {quoted} is no address of a server with http or https"
+                "Remote JWKS URI is invalid: {quoted} is not a valid http or https URL"
             ));
         }
         let policy = self.retry_policy.as_ref();
@@ -301,7 +301,7 @@ impl RemoteKeys {
     }
 }
 
-/// A count as proxies take it.
+/// Rejects a count that does not fit the `u32` that proxies use.
 fn check_count(name: &str, count: i64) -> Result<(), String> {
     match u32::try_from(count) {
         Ok(_) => Ok(()),

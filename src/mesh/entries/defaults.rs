@@ -1,5 +1,5 @@
-//! `service-defaults` and `proxy-defaults`: how a service and all proxies behave when nobody says otherwise
-//! (`spec/mesh.md` 2.1, 2.2).
+//! The `service-defaults` and `proxy-defaults` config entries: default settings for one service and
+//! for all proxies (`spec/mesh.md` 2.1, 2.2).
 
 use super::extensions::extension_errors;
 use super::parts::*;
@@ -12,132 +12,132 @@ use std::collections::BTreeMap;
 use tribune_types::go_quote;
 use tribune_types::service::{Expose, MeshGateway, TransparentProxy};
 
-/// The only name of `proxy-defaults`.
+/// The only valid name for a `proxy-defaults` entry.
 pub const GLOBAL: &str = "global";
 
-/// The only way of balancing that has a name.
+/// The only connection balancing strategy besides the default.
 const EXACT_BALANCE: &str = "exact_balance";
 
 entries! {
-    /// How a service behaves.
+    /// Default settings for one service.
     ServiceDefaults {
         /// `tcp`, `http`, `http2` or `grpc`.
         "Protocol" => protocol: String, always;
         /// `transparent` or `direct`.
         "Mode" => mode: String;
-        /// What proxies without listed upstreams do.
+        /// Transparent proxy settings.
         "TransparentProxy" => transparent_proxy: TransparentProxy;
         /// `strict` or `permissive`.
         "MutualTLSMode" => mutual_tls_mode: String;
-        /// How traffic leaves the datacenter.
+        /// Mesh gateway mode for cross-datacenter traffic.
         "MeshGateway" => mesh_gateway: MeshGateway;
-        /// Paths that are reached without the mesh.
+        /// Paths exposed without mTLS.
         "Expose" => expose: Expose;
-        /// Name for which a service outside of the mesh is asked.
+        /// SNI name to use for a service outside the mesh.
         "ExternalSNI" => external_sni: String;
-        /// What holds for the services that it uses.
+        /// Settings for the service's upstreams.
         "UpstreamConfig" => upstream_config: Option<UpstreamDefaults>;
-        /// Where a service outside of the mesh is.
+        /// Address of an external service.
         "Destination" => destination: Option<Destination>;
-        /// Most connections to an instance.
+        /// Maximum number of inbound connections per instance.
         "MaxInboundConnections" => max_inbound_connections: i64;
-        /// How long the application may take to accept a connection, milliseconds.
+        /// Timeout for connecting to the local application, in milliseconds.
         "LocalConnectTimeoutMs" => local_connect_timeout_ms: i64;
-        /// How long the application may take to answer, milliseconds.
+        /// Timeout for the local application's response, in milliseconds.
         "LocalRequestTimeoutMs" => local_request_timeout_ms: i64;
-        /// `exact_balance` spreads connections over the threads of a proxy.
+        /// `exact_balance` distributes connections evenly across the proxy's threads.
         "BalanceInboundConnections" => balance_inbound_connections: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "RateLimits" => rate_limits: Option<Value>;
-        /// Additions to what proxies are told.
+        /// Envoy extensions to apply.
         "EnvoyExtensions" => envoy_extensions: Vec<EnvoyExtension>;
     }
 
-    /// How all proxies behave.
+    /// Default settings for all proxies.
     ProxyDefaults {
-        /// Free settings; `protocol` is that of all services.
+        /// Opaque proxy configuration. Its `protocol` is the default for all services.
         "Config" => config: BTreeMap<String, Value>, always;
         /// `transparent` or `direct`.
         "Mode" => mode: String;
-        /// What proxies without listed upstreams do.
+        /// Transparent proxy settings.
         "TransparentProxy" => transparent_proxy: TransparentProxy;
         /// `strict` or `permissive`.
         "MutualTLSMode" => mutual_tls_mode: String;
-        /// How traffic leaves the datacenter.
+        /// Mesh gateway mode for cross-datacenter traffic.
         "MeshGateway" => mesh_gateway: MeshGateway;
-        /// Paths that are reached without the mesh.
+        /// Paths exposed without mTLS.
         "Expose" => expose: Expose;
-        /// Logs.
+        /// Access log settings.
         "AccessLogs" => access_logs: AccessLogs;
-        /// Additions to what proxies are told.
+        /// Envoy extensions to apply.
         "EnvoyExtensions" => envoy_extensions: Vec<EnvoyExtension>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "FailoverPolicy" => failover_policy: Option<FailoverPolicy>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "PrioritizeByLocality" => prioritize_by_locality: Option<PrioritizeByLocality>;
     }
 }
 
 records! {
-    /// What holds for the services that a service uses.
+    /// Settings for the upstreams of a service.
     UpstreamDefaults {
-        /// For some of them.
+        /// Settings for specific upstreams.
         "Overrides" => overrides: Vec<UpstreamSettings>;
-        /// For all others.
+        /// Settings for all other upstreams.
         "Defaults" => defaults: Option<UpstreamSettings>;
     }
 
-    /// How a service is used by another one.
+    /// Settings for connecting to an upstream.
     UpstreamSettings {
-        /// The service that is used; empty in the defaults.
+        /// Name of the upstream service; empty in the defaults.
         "Name" => name: String;
-        /// The peer that it comes from.
+        /// Peer that the upstream is imported from.
         "Peer" => peer: String, always;
-        /// A whole listener of Envoy.
+        /// Escape hatch: a complete Envoy listener.
         "EnvoyListenerJSON" => envoy_listener_json: String;
-        /// A whole cluster of Envoy.
+        /// Escape hatch: a complete Envoy cluster.
         "EnvoyClusterJSON" => envoy_cluster_json: String;
-        /// Protocol.
+        /// Protocol of the upstream.
         "Protocol" => protocol: String;
-        /// How long a connection may take, milliseconds.
+        /// Timeout for establishing a connection, in milliseconds.
         "ConnectTimeoutMs" => connect_timeout_ms: i64;
-        /// Bounds.
+        /// Circuit breaker limits.
         "Limits" => limits: Option<UpstreamLimits>;
-        /// When an instance is left alone for a while.
+        /// Outlier detection settings.
         "PassiveHealthCheck" => passive_health_check: Option<PassiveHealthCheck>;
-        /// How traffic leaves the datacenter.
+        /// Mesh gateway mode for cross-datacenter traffic.
         "MeshGateway" => mesh_gateway: MeshGateway;
-        /// `exact_balance` spreads connections over the threads of a proxy.
+        /// `exact_balance` distributes connections evenly across the proxy's threads.
         "BalanceOutboundConnections" => balance_outbound_connections: String;
     }
 
-    /// Bounds of what one proxy asks of a service.
+    /// Circuit breaker limits that each proxy applies to an upstream.
     UpstreamLimits {
-        /// Most connections.
+        /// Maximum number of connections.
         "MaxConnections" => max_connections: Option<i64>;
-        /// Most requests that wait for a connection.
+        /// Maximum number of requests waiting for a connection.
         "MaxPendingRequests" => max_pending_requests: Option<i64>;
-        /// Most requests at a time.
+        /// Maximum number of concurrent requests.
         "MaxConcurrentRequests" => max_concurrent_requests: Option<i64>;
     }
 
-    /// Where a service outside of the mesh is.
+    /// The address of an external service.
     Destination {
-        /// Addresses or names.
+        /// IP addresses or host names.
         "Addresses" => addresses: Vec<String>;
-        /// Port.
+        /// TCP port.
         "Port" => port: i64;
     }
 
-    /// Order in which other places are tried; Enterprise.
+    /// The order in which failover targets are tried (Consul Enterprise only).
     FailoverPolicy {
         /// `sequential` or `order-by-locality`.
         "Mode" => mode: String;
-        /// Regions in their order.
+        /// Regions in priority order.
         "Regions" => regions: Vec<String>;
     }
 
-    /// Near instances first; Enterprise.
+    /// Locality-aware routing (Consul Enterprise only).
     PrioritizeByLocality {
         /// `failover`.
         "Mode" => mode: String;
@@ -149,10 +149,11 @@ fn is_balance(text: &str) -> bool {
 }
 
 impl UpstreamSettings {
-    /// What free settings of an upstream say, in either spelling; keys of others are passed over.
+    /// Parses the opaque configuration of an upstream. Accepts both key spellings and ignores
+    /// unknown keys.
     ///
     /// # Errors
-    /// Values of the wrong type.
+    /// Returns an error if a value has the wrong type.
     pub fn read(settings: &BTreeMap<String, Value>) -> Result<UpstreamSettings, String> {
         let raw = settings.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
         let (fitted, _) = fit_known(Value::Object(raw), &UpstreamSettings::SHAPE)?;
@@ -267,7 +268,7 @@ impl Rules for ServiceDefaults {
 }
 
 impl ProxyDefaults {
-    /// The protocol of services that name none.
+    /// Returns the default protocol for all services, or an empty string.
     pub fn protocol(&self) -> String {
         match self.config.get("protocol") {
             Some(Value::String(protocol)) => protocol.clone(),
@@ -306,7 +307,7 @@ impl Rules for ProxyDefaults {
 }
 
 impl FailoverPolicy {
-    /// Refuses a mode that is none.
+    /// Rejects an unknown mode.
     pub fn check(&self) -> Result<(), String> {
         match self.mode.as_str() {
             "" | "sequential" | "order-by-locality" => Ok(()),
@@ -315,7 +316,7 @@ impl FailoverPolicy {
     }
 }
 
-/// Refuses what only the Enterprise version does.
+/// Rejects locality-aware routing, which requires Consul Enterprise.
 pub fn check_locality(wanted: Option<&PrioritizeByLocality>) -> Result<(), String> {
     match wanted {
         Some(wanted) if !wanted.mode.is_empty() => refuse("Prioritize-by-locality requires Consul Enterprise "),

@@ -1,4 +1,4 @@
-//! Additions to what proxies are told: which ones there are, and what each wants to know (`spec/mesh.md` 2.13).
+//! The built-in Envoy extensions and the validation of their arguments (`spec/mesh.md` 2.13).
 
 use super::parts::EnvoyExtension;
 use crate::proxy_state::Function;
@@ -7,16 +7,16 @@ use tribune_types::service::{API_GATEWAY, CONNECT_PROXY};
 use tribune_types::validate::error_list;
 use tribune_types::{GoDuration, go_quote};
 
-/// Notes what is wrong with arguments.
+/// Validates the arguments of an extension and appends any errors.
 type Check = fn(&Arguments<'_>, &mut Vec<String>);
 
-/// The one that has a function called in the place of a service.
+/// The extension that invokes an AWS Lambda function instead of a service.
 const LAMBDA: &str = "builtin/aws/lambda";
 
-/// Names of arguments with those that they stand in. What is below the last name is free.
+/// Dotted paths of the allowed arguments. Anything may be nested below a listed path.
 type Names = &'static [&'static str];
 
-/// The extensions that there are, with the arguments that each has.
+/// The built-in extensions, each with its validator and allowed arguments.
 const EXTENSIONS: [(&str, Check, Names); 6] = [
     (LAMBDA, lambda, &["ARN", "InvocationMode", "PayloadPassthrough"]),
     (
@@ -157,7 +157,7 @@ pub fn is_builtin(name: &str) -> bool {
     EXTENSIONS.iter().any(|(known, ..)| *known == name)
 }
 
-/// What is wrong with a list of extensions.
+/// Validates a list of extensions and returns the errors.
 pub fn extension_errors(extensions: &[EnvoyExtension]) -> Vec<String> {
     let mut errors = Vec::new();
     for (at, extension) in extensions.iter().enumerate() {
@@ -187,7 +187,7 @@ fn check(extension: &EnvoyExtension) -> Result<(), String> {
     error_list(&errors).map_or(Ok(()), Err)
 }
 
-/// Notes arguments that an extension does not have: one that is misspelt would do nothing, and nobody would hear of it.
+/// Reports unknown arguments, so that a misspelled one is not silently ignored.
 fn unknown(value: &Value, place: &str, names: Names, errors: &mut Vec<String>) {
     match value {
         Value::Array(items) => items.iter().for_each(|item| unknown(item, place, names, errors)),
@@ -195,7 +195,7 @@ fn unknown(value: &Value, place: &str, names: Names, errors: &mut Vec<String>) {
             for (key, value) in fields {
                 let place = if place.is_empty() { key.clone() } else { format!("{place}.{key}") };
                 let spelt = place.replace('_', "").to_lowercase();
-                // what is left of a name behind this place
+                // The remainder of each allowed path that starts with this one.
                 let mut rests =
                     names.iter().filter_map(|name| Some(name.to_lowercase().strip_prefix(&spelt)?.to_owned()));
                 match rests.find(|rest| rest.is_empty() || rest.starts_with('.')) {
@@ -209,7 +209,8 @@ fn unknown(value: &Value, place: &str, names: Names, errors: &mut Vec<String>) {
     }
 }
 
-/// Versions such as `>= 1.24, < 2`; the empty text allows all.
+/// Returns whether `text` is a version constraint such as `>= 1.24, < 2`. An empty one allows all
+/// versions.
 fn is_constraint(text: &str) -> bool {
     text.is_empty()
         || text.split(',').all(|part| {
@@ -219,12 +220,12 @@ fn is_constraint(text: &str) -> bool {
         })
 }
 
-/// Arguments, or a part of them. People write their names in any letters and with underscores.
+/// A view of extension arguments or of a nested value. Key lookup ignores case and underscores.
 #[derive(Clone, Copy)]
 pub struct Arguments<'a>(pub &'a Value);
 
 impl<'a> Arguments<'a> {
-    /// What stands under a name; null when nothing does.
+    /// Returns the value under a key, or null if it is missing.
     pub fn part(self, name: &str) -> Arguments<'a> {
         let is_meant = |key: &str| key.replace('_', "").eq_ignore_ascii_case(name);
         let fields = self.0.as_object();
@@ -232,12 +233,13 @@ impl<'a> Arguments<'a> {
         Arguments(found.map_or(&Value::Null, |(_, value)| value))
     }
 
-    /// Whether anything stands there.
+    /// Returns whether the value is not null.
     pub fn is_set(self) -> bool {
         !self.0.is_null()
     }
 
-    /// A text; empty when there is none.
+    /// Returns the string under a key, or an empty one if it is missing. Reports a value of another
+    /// type.
     fn text(self, name: &str, errors: &mut Vec<String>) -> &'a str {
         match self.part(name).0 {
             Value::Null => "",
@@ -249,12 +251,13 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// The text under a name; empty when there is none.
+    /// Returns the string under a key, or an empty one if it is missing or not a string.
     pub fn word(self, name: &str) -> &'a str {
         self.part(name).0.as_str().unwrap_or_default()
     }
 
-    /// The parts of a list; one block of HCL stands for a list of one.
+    /// Returns the elements of the list under a key. A single HCL block counts as a one-element
+    /// list.
     pub fn list(self, name: &str) -> Vec<Arguments<'a>> {
         match self.part(name).0 {
             Value::Null => Vec::new(),
@@ -263,7 +266,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Notes a text that is none of the known ones.
+    /// Reports a value that is not one of `known`.
     fn one_of(self, name: &str, known: &[&str], errors: &mut Vec<String>) {
         let text = self.text(name, errors);
         if !known.contains(&text) {
@@ -273,7 +276,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Notes a duration that is none.
+    /// Reports an invalid duration.
     fn duration(self, name: &str, errors: &mut Vec<String>) {
         let text = self.text(name, errors);
         if !text.is_empty() && text.parse::<GoDuration>().is_err() {
@@ -281,12 +284,12 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Notes what is wrong with the times between attempts.
+    /// Reports invalid retry backoff intervals.
     fn pauses(self, errors: &mut Vec<String>) {
         ["BaseInterval", "MaxInterval"].iter().for_each(|name| self.part("RetryBackOff").duration(name, errors));
     }
 
-    /// Notes when not exactly one of two parts is there.
+    /// Returns whether exactly one of two keys is set, and reports an error otherwise.
     fn either(self, names: [&str; 2], place: &str, errors: &mut Vec<String>) -> bool {
         let is_one = self.part(names[0]).is_set() != self.part(names[1]).is_set();
         if !is_one {
@@ -295,7 +298,7 @@ impl<'a> Arguments<'a> {
         is_one
     }
 
-    /// A program that is asked: a service of the mesh, or one beside the proxy.
+    /// Validates a target: either a mesh service or a localhost address.
     fn target(self, errors: &mut Vec<String>) {
         let target = self.part("Target");
         if !target.either(["Service", "URI"], "Target.", errors) {
@@ -320,7 +323,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// The programs that an extension asks by gRPC or HTTP.
+    /// Validates the gRPC or HTTP service that an extension calls.
     fn services(self, errors: &mut Vec<String>) {
         let config = self.part("Config");
         if config.either(["GrpcService", "HttpService"], "", errors) {
@@ -330,9 +333,9 @@ impl<'a> Arguments<'a> {
     }
 }
 
-/// Proxies that extensions are for.
+/// Proxy types that extensions apply to.
 const PROXY: [&str; 2] = ["", "connect-proxy"];
-/// Where a filter can stand among others; behind the rules about callers when nothing is said.
+/// Positions at which a filter can be inserted. The default is after the RBAC filter.
 const PLACES: [&str; 7] = [
     "",
     "InsertFirst",
@@ -342,11 +345,12 @@ const PLACES: [&str; 7] = [
     "InsertBeforeLastMatch",
     "InsertAfterLastMatch",
 ];
-/// Listeners that they are for.
+/// Listener types that extensions apply to.
 const SIDES: [&str; 3] = ["", "inbound", "outbound"];
 
-/// The region in the name of a function; none for what is no such name. Envoy puts the name into the path of a call that it signs, where anything
-/// else could be another call, and refuses a whole listener for one that it cannot read.
+/// Returns the region of a Lambda function ARN, or `None` if the ARN is invalid. The check is
+/// strict because Envoy puts the ARN into the path of a signed request, where other characters
+/// could change the API call. Envoy also rejects the whole listener if it cannot parse the ARN.
 fn region(arn: &str) -> Option<&str> {
     let parts: Vec<&str> = arn.split(':').collect();
     let is_word = |text: &&str| {
@@ -360,7 +364,7 @@ fn region(arn: &str) -> Option<&str> {
     }
 }
 
-/// The function that is called in the place of a service with these extensions.
+/// Returns the Lambda function that replaces a service with these extensions, if any.
 pub fn function(extensions: &[EnvoyExtension]) -> Option<Function> {
     let lambda = extensions.iter().rfind(|extension| extension.name == LAMBDA)?;
     let given = Value::Object(lambda.arguments.clone().into_iter().collect());
@@ -378,7 +382,7 @@ fn lambda(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
     match arguments.text("ARN", errors) {
         "" => errors.push("ARN is required".into()),
         arn if region(arn).is_none() => {
-            errors.push(format!("ARN {} is not the name of a function with its region", go_quote(arn)));
+            errors.push(format!("ARN {} is not a valid Lambda function ARN with a region", go_quote(arn)));
         }
         _ => {}
     }
@@ -433,8 +437,8 @@ fn property_override(arguments: &Arguments<'_>, errors: &mut Vec<String>) {
             found.push("Path must begin with '/'".into());
         }
         match (patch.part("Op").0.as_str(), patch.part("Value").is_set()) {
-            (Some("add"), false) => found.push("Value is required to add something".into()),
-            (Some("remove"), true) => found.push("Value must be omitted to remove something".into()),
+            (Some("add"), false) => found.push("Value is required for an add operation".into()),
+            (Some("remove"), true) => found.push("Value must be omitted for a remove operation".into()),
             _ => {}
         }
         errors.extend(found.into_iter().map(|why| format!("invalid Patches[{at}]: {why}")));
@@ -512,7 +516,7 @@ mod tests {
             (
                 "builtin/aws/lambda",
                 json!({"ARN": "arn:aws:lambda:us east:1:function:x"}),
-                "ARN \"arn:aws:lambda:us east:1:function:x\" is not the name of a function with its region",
+                "ARN \"arn:aws:lambda:us east:1:function:x\" is not a valid Lambda function ARN with a region",
             ),
             ("builtin/lua", json!({"ProxyType": "connect-proxy", "Listener": "inbound"}), "* missing Script value"),
             (

@@ -1,4 +1,4 @@
-//! `ingress-gateway` and `terminating-gateway`: the ways into the mesh and out of it (`spec/mesh.md` 2.7, 2.8).
+//! The `ingress-gateway` and `terminating-gateway` config entries (`spec/mesh.md` 2.7, 2.8).
 
 use super::parts::*;
 use super::{Rules, entries};
@@ -8,113 +8,113 @@ use tribune_types::go_quote;
 use tribune_types::name::folded;
 
 entries! {
-    /// A way into the mesh.
+    /// A gateway that lets external clients reach mesh services.
     IngressGateway {
-        /// Certificates of all listeners.
+        /// Default TLS settings for all listeners.
         "TLS" => tls: GatewayTls, always;
-        /// Its ports.
+        /// Listeners of the gateway.
         "Listeners" => listeners: Vec<IngressListener>, always;
-        /// Bounds of services that name none.
+        /// Default limits for the services.
         "Defaults" => defaults: Option<IngressDefaults>;
     }
 
-    /// A way out of the mesh.
+    /// A gateway that lets mesh services reach external services.
     TerminatingGateway {
-        /// The services behind it.
+        /// Linked services.
         "Services" => services: Vec<LinkedService>, always;
     }
 }
 
 records! {
-    /// Bounds of a service behind an ingress gateway.
+    /// Default upstream limits of an ingress gateway.
     IngressDefaults {
-        /// Most connections.
+        /// Maximum number of connections.
         "MaxConnections" => max_connections: u32, always;
-        /// Most requests that wait for a connection.
+        /// Maximum number of requests waiting for a connection.
         "MaxPendingRequests" => max_pending_requests: u32, always;
-        /// Most requests at a time.
+        /// Maximum number of concurrent requests.
         "MaxConcurrentRequests" => max_concurrent_requests: u32, always;
-        /// When an instance is left alone for a while.
+        /// Outlier detection settings.
         "PassiveHealthCheck" => passive_health_check: Option<PassiveHealthCheck>;
     }
 
-    /// A port of an ingress gateway.
+    /// A listener of an ingress gateway.
     IngressListener {
-        /// Its number.
+        /// Port to listen on.
         "Port" => port: i64, always;
         /// `tcp`, `http`, `http2` or `grpc`.
         "Protocol" => protocol: String, always;
-        /// Certificates, if not those of the gateway.
+        /// Overrides the gateway's TLS settings.
         "TLS" => tls: Option<GatewayTls>;
-        /// The services that are reached there.
+        /// Services exposed on this listener.
         "Services" => services: Vec<IngressService>, always;
     }
 
     /// A service behind an ingress gateway.
     IngressService {
-        /// Its name; `*` is all that have the protocol.
+        /// Name of the service, or `*` for all services with the listener's protocol.
         "Name" => name: String, always;
-        /// Names under which it is asked for.
+        /// Host names that route to the service.
         "Hosts" => hosts: Vec<String>, always;
-        /// A certificate of its own.
+        /// Service-specific certificate.
         "TLS" => tls: Option<ServiceTls>;
-        /// Changes of the request's headers.
+        /// Modifications to request headers.
         "RequestHeaders" => request_headers: Option<HeaderModifiers>;
-        /// Changes of the answer's headers.
+        /// Modifications to response headers.
         "ResponseHeaders" => response_headers: Option<HeaderModifiers>;
-        /// Most connections.
+        /// Maximum number of connections.
         "MaxConnections" => max_connections: u32;
-        /// Most requests that wait for a connection.
+        /// Maximum number of requests waiting for a connection.
         "MaxPendingRequests" => max_pending_requests: u32;
-        /// Most requests at a time.
+        /// Maximum number of concurrent requests.
         "MaxConcurrentRequests" => max_concurrent_requests: u32;
-        /// When an instance is left alone for a while.
+        /// Outlier detection settings.
         "PassiveHealthCheck" => passive_health_check: Option<PassiveHealthCheck>;
         /// Metadata.
         "Meta" => meta: Meta;
     }
 
-    /// Certificates of a gateway's ports.
+    /// The TLS settings of a gateway or listener.
     GatewayTls {
-        /// Callers need TLS.
+        /// Requires clients to use TLS.
         "Enabled" => enabled: bool, always;
-        /// Where the proxy gets its certificate from, if not from the mesh.
+        /// SDS source of the certificate. By default the mesh CA issues it.
         "SDS" => sds: Option<Sds>;
-        /// Oldest version.
+        /// Minimum TLS version.
         "TLSMinVersion" => tls_min_version: String;
-        /// Newest version.
+        /// Maximum TLS version.
         "TLSMaxVersion" => tls_max_version: String;
-        /// Ciphers up to TLS 1.2.
+        /// Cipher suites for TLS 1.2 and earlier.
         "CipherSuites" => cipher_suites: Vec<String>;
     }
 
-    /// A certificate of a service behind a gateway.
+    /// The TLS settings of one service behind a gateway.
     ServiceTls {
-        /// Where the proxy gets it from.
+        /// SDS source of the certificate.
         "SDS" => sds: Option<Sds>;
     }
 
-    /// Where a proxy gets a certificate from.
+    /// A certificate served by Envoy's Secret Discovery Service (SDS).
     Sds {
-        /// Cluster that has it.
+        /// Cluster of the SDS server.
         "ClusterName" => cluster_name: String;
-        /// Its name there.
+        /// Name of the SDS resource.
         "CertResource" => cert_resource: String;
     }
 
     /// A service behind a terminating gateway.
     LinkedService {
-        /// Its name; `*` is all.
+        /// Name of the service, or `*` for all.
         "Name" => name: String;
-        /// Authorities that it is checked with, a path on the gateway.
+        /// Path on the gateway of the CAs that verify the service.
         "CAFile" => ca_file: String;
-        /// Certificate that it is shown, a path on the gateway.
+        /// Path on the gateway of the client certificate.
         "CertFile" => cert_file: String;
-        /// Key of that certificate, a path on the gateway.
+        /// Path on the gateway of the client certificate's key.
         "KeyFile" => key_file: String;
-        /// Name for which it is asked.
+        /// SNI name to send.
         "SNI" => sni: String;
-        /// The host of requests stays what it is.
+        /// Leaves the `Host` header unchanged.
         "DisableAutoHostRewrite" => disable_auto_host_rewrite: bool;
     }
 }
@@ -125,7 +125,7 @@ impl GatewayTls {
     }
 }
 
-/// Refuses a host that no certificate could name.
+/// Rejects a host that is not valid as a DNS SAN.
 fn check_host(tls: bool, host: &str) -> Result<(), String> {
     if host == WILDCARD {
         return match tls {
@@ -147,13 +147,14 @@ fn check_host(tls: bool, host: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a cluster and a resource are named.
+/// Returns whether the cluster name and the resource name are set.
 fn named(sds: Option<&Sds>) -> (bool, bool) {
     sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))
 }
 
 impl IngressGateway {
-    /// Each certificate needs a cluster and a resource, from whichever level.
+    /// Checks that each SDS certificate has a cluster and a resource, set on the service, the
+    /// listener or the gateway.
     fn check_sds(&self, listener: &IngressListener, service: &IngressService) -> Result<(), String> {
         const NO_CLUSTER: &str = "TLS.SDS.ClusterName is required if CertResource is set";
         let (port, name) = (listener.port, go_quote(&service.name));
@@ -291,7 +292,7 @@ impl Rules for TerminatingGateway {
         unnamed
             .map(|service| {
                 let name = go_quote(&service.name);
-                format!("TLS is configured but SNI is not set for service {name}: set it, servers choose their certificate by it")
+                format!("TLS is configured but SNI is not set for service {name}: set it, because servers use SNI to select a certificate")
             })
             .collect()
     }

@@ -1,4 +1,5 @@
-//! `service-intentions`: who may call a service (`spec/mesh.md` 8).
+//! The `service-intentions` config entry: authorization rules for a destination service
+//! (`spec/mesh.md` 8).
 
 use super::parts::*;
 use super::routing::count;
@@ -9,128 +10,128 @@ use tribune_types::name::{folded, is_same};
 use tribune_types::{Timestamp, go_quote};
 
 entries! {
-    /// Who may call a service. Its name is that of the service, or `*`.
+    /// The intentions of one destination. The entry's name is the destination service, or `*`.
     ServiceIntentions {
-        /// The callers; those that a more exact rule is about stand first.
+        /// Sources in order of descending precedence.
         "Sources" => sources: Vec<Source>, always;
-        /// Tokens that requests need.
+        /// JWT requirement for all requests.
         "JWT" => jwt: Option<JwtRequirement>;
     }
 }
 
 records! {
-    /// A caller, and what it may do.
+    /// A source service and its access to the destination.
     Source {
-        /// Its name, or `*`.
+        /// Name of the source service, or `*`.
         "Name" => name: String, always;
         /// `allow` or `deny`; empty when there are permissions.
         "Action" => action: String;
-        /// What is decided request by request.
+        /// L7 permissions, evaluated per request.
         "Permissions" => permissions: Vec<Permission>;
-        /// The higher, the earlier it counts; follows from the names.
+        /// Higher values are evaluated first. Computed from the source and destination names.
         "Precedence" => precedence: i64, always;
-        /// Its id, when it was made by the older endpoints.
+        /// ID of an intention created through the legacy API.
         "LegacyID" => legacy_id: String;
-        /// `consul`.
+        /// Always `consul`.
         "Type" => kind: String, always;
-        /// For people.
+        /// Human-readable description.
         "Description" => description: String;
-        /// Its metadata, when it was made by the older endpoints.
+        /// Metadata of an intention created through the legacy API.
         "LegacyMeta" => legacy_meta: Meta;
-        /// When it was made by the older endpoints.
+        /// Creation time of an intention created through the legacy API.
         "LegacyCreateTime" => legacy_create_time: Option<Timestamp>;
-        /// When it was last changed by the older endpoints.
+        /// Time of the last update through the legacy API.
         "LegacyUpdateTime" => legacy_update_time: Option<Timestamp>;
-        /// The peer that it calls from.
+        /// Cluster peer that the source belongs to.
         "Peer" => peer: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "SamenessGroup" => sameness_group: String;
     }
 
-    /// What is decided about some requests.
+    /// An L7 permission: allows or denies matching requests.
     Permission {
         /// `allow` or `deny`.
         "Action" => action: String, always;
-        /// Which ones.
+        /// Match criteria.
         "HTTP" => http: Option<HttpPermission>;
-        /// Tokens that they need.
+        /// JWT requirement for matching requests.
         "JWT" => jwt: Option<JwtRequirement>;
     }
 
-    /// Which requests a permission is about.
+    /// The HTTP match criteria of a permission.
     HttpPermission {
-        /// The whole path.
+        /// Exact path.
         "PathExact" => path_exact: String;
-        /// Its beginning.
+        /// Path prefix.
         "PathPrefix" => path_prefix: String;
-        /// A pattern for it.
+        /// Regular expression for the path.
         "PathRegex" => path_regex: String;
-        /// Headers, all of them.
+        /// Header conditions, all of which must match.
         "Header" => header: Vec<HeaderPermission>;
-        /// Methods, one of them.
+        /// Methods, one of which must match.
         "Methods" => methods: Vec<String>;
     }
 
-    /// What must hold of a header.
+    /// A condition on a request header.
     HeaderPermission {
-        /// Its name.
+        /// Header name.
         "Name" => name: String, always;
-        /// It is there.
+        /// Matches if the header is present.
         "Present" => present: bool;
-        /// Its value.
+        /// Exact value.
         "Exact" => exact: String;
-        /// Beginning of its value.
+        /// Prefix of the value.
         "Prefix" => prefix: String;
-        /// End of its value.
+        /// Suffix of the value.
         "Suffix" => suffix: String;
-        /// A part of its value.
+        /// Substring of the value.
         "Contains" => contains: String;
-        /// A pattern for its value.
+        /// Regular expression for the value.
         "Regex" => regex: String;
-        /// The opposite must hold.
+        /// Negates the condition.
         "Invert" => invert: bool;
-        /// Values are compared without case.
+        /// Compares values case-insensitively.
         "IgnoreCase" => ignore_case: bool;
     }
 
-    /// Tokens that requests need.
+    /// A requirement that requests carry a valid JWT.
     JwtRequirement {
-        /// Of one of these providers.
+        /// Accepted providers; one must match.
         "Providers" => providers: Vec<JwtSource>;
     }
 
-    /// A provider of tokens, and what its tokens must say.
+    /// A JWT provider and the claims that its tokens must have.
     JwtSource {
         /// Name of a `jwt-provider`.
         "Name" => name: String;
-        /// All of this.
+        /// Required claims, all of which must match.
         "VerifyClaims" => verify_claims: Vec<Claim>;
     }
 
-    /// What a token must say.
+    /// A required JWT claim.
     Claim {
-        /// Where it stands in the token.
+        /// Path to the claim in the payload.
         "Path" => path: Vec<String>;
-        /// What must stand there.
+        /// Required value.
         "Value" => value: String;
     }
 }
 
-/// The only type of sources.
+/// The only source type.
 pub const CONSUL: &str = "consul";
 
-/// `allow` or `deny`.
+/// Returns whether `action` is `allow` or `deny`.
 pub fn is_action(action: &str) -> bool {
     matches!(action, "allow" | "deny")
 }
 
-/// How exact a rule for these two names is (`spec/mesh.md` 8.2).
+/// Returns the precedence of an intention. Exact names rank above wildcards (`spec/mesh.md` 8.2).
 pub fn precedence(source: &str, destination: &str) -> i64 {
     let most = if destination == WILDCARD { 6 } else { 9 };
     if source == WILDCARD { most - 1 } else { most }
 }
 
-/// Refuses names with a wildcard among other characters.
+/// Rejects partial wildcards in a name and any wildcard in a peer name.
 pub fn check_wildcard(name: &str, peer: &str) -> Result<(), String> {
     if name != WILDCARD && name.contains('*') {
         return refuse("Name: wildcard character '*' cannot be used with partial values");
@@ -149,24 +150,24 @@ impl JwtRequirement {
 }
 
 impl ServiceIntentions {
-    /// It is about all services.
+    /// Returns whether the destination is the wildcard.
     pub fn is_for_all(&self) -> bool {
         self.name == WILDCARD
     }
 
-    /// Something is decided request by request.
+    /// Returns whether any source has L7 permissions.
     pub fn has_permissions(&self) -> bool {
         self.sources.iter().any(|source| !source.permissions.is_empty())
     }
 
-    /// Names of the providers whose tokens are asked for.
+    /// Returns the names of the JWT providers that the entry refers to.
     pub fn jwt_providers(&self) -> impl Iterator<Item = &str> {
         let permissions = self.sources.iter().flat_map(|source| &source.permissions);
         let wanted = self.jwt.iter().chain(permissions.filter_map(|permission| permission.jwt.as_ref()));
         wanted.flat_map(|wanted| &wanted.providers).map(|provider| provider.name.as_str())
     }
 
-    /// Puts the sources into their order. Stays as it is what the older endpoints have noted.
+    /// Normalizes the sources and sorts them by precedence. Legacy fields are left unchanged.
     pub fn settle_sources(&mut self) {
         for source in &mut self.sources {
             if source.kind.is_empty() {
@@ -180,10 +181,11 @@ impl ServiceIntentions {
         self.sources.sort_by_key(|source| std::cmp::Reverse(source.precedence));
     }
 
-    /// Refuses what no intention may be; `legacy` ones come from the older endpoints and have ids.
+    /// Validates the entry and its sources. `legacy` intentions come from the legacy API and have
+    /// IDs.
     ///
     /// # Errors
-    /// The texts of `spec/mesh.md` 8.1.
+    /// Returns the error messages listed in `spec/mesh.md` 8.1.
     pub fn check_sources(&self, legacy: bool) -> Result<(), String> {
         if self.name.is_empty() {
             return refuse("Name is required");
@@ -199,7 +201,7 @@ impl ServiceIntentions {
             return refuse("At least one source is required");
         }
         if self.sources.len() > PARTS {
-            return refuse(format!("Sources has more than {PARTS} parts"));
+            return refuse(format!("Sources has more than {PARTS} elements"));
         }
         let mut known = BTreeSet::new();
         for (at, source) in self.sources.iter().enumerate() {
@@ -216,7 +218,7 @@ impl ServiceIntentions {
 }
 
 impl Source {
-    /// It is about this service of the own cluster.
+    /// Returns whether this source is the given service in the local cluster.
     pub fn is_local(&self, service: &str) -> bool {
         self.peer.is_empty() && is_same(&self.name, service)
     }
@@ -254,11 +256,12 @@ impl Source {
         Ok(())
     }
 
-    /// Refuses what proxies could not read. Only who writes it is asked: what an older version has stored stays, and refuses everybody. `prefix` stands
-    /// in front of the names of fields.
+    /// Rejects regular expressions and header names that proxies could not parse. Only new writes
+    /// are checked: such a source stored by an older version remains, and denies all requests.
+    /// `prefix` is prepended to field names.
     ///
     /// # Errors
-    /// The field, and what is wrong with it.
+    /// Returns an error that names the invalid field.
     pub fn check_readable(&self, prefix: &str) -> Result<(), String> {
         for (at, permission) in self.permissions.iter().enumerate() {
             let Some(http) = &permission.http else { continue };
@@ -272,7 +275,7 @@ impl Source {
         Ok(())
     }
 
-    /// What the older endpoints note must be there for them, and for nobody else.
+    /// Checks that the legacy fields are set for legacy intentions, and only for them.
     fn check_legacy(&self, prefix: &str, legacy: bool) -> Result<(), String> {
         if legacy && !self.peer.is_empty() {
             return refuse(format!("{prefix}.Peer cannot be set by legacy intentions"));
@@ -347,7 +350,7 @@ impl HeaderPermission {
 }
 
 impl Rules for ServiceIntentions {
-    /// Ids and times belong to the older endpoints: who writes the whole entry takes the sources over.
+    /// Clears legacy IDs and timestamps: writing the whole entry converts its legacy intentions.
     fn settle(&mut self) {
         for source in &mut self.sources {
             source.legacy_id.clear();

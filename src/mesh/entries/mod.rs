@@ -1,7 +1,8 @@
-//! Config entries: settings of the mesh that the servers keep, one file a family (`spec/mesh.md` 2).
+//! Config entries: the mesh configuration stored on the servers, with one module per family of
+//! kinds (`spec/mesh.md` 2).
 //!
-//! An entry is settled (defaults filled in, names in their usual letters), checked, and then stored. What it means together
-//! with others is the business of [`graph`](super::graph) and [`chain`](super::chain).
+//! An entry is normalized (defaults filled in, case canonicalized), validated and then stored.
+//! Validation across entries is done by [`graph`](super::graph) and [`chain`](super::chain).
 
 pub mod api_gateway;
 pub mod certificates;
@@ -36,40 +37,40 @@ use tribune_types::Index;
 use tribune_types::msgpack;
 use tribune_types::validate::entry_name_error;
 
-/// What every entry has.
+/// The fields common to all config entries.
 pub trait Entry: Record + Shaped + Clone + Default + PartialEq {
-    /// Its name.
+    /// Returns the entry's name.
     fn name(&self) -> &str;
-    /// Gives it a name, if that is not always the same.
+    /// Sets the name, unless the kind has a fixed one.
     fn set_name(&mut self, name: &str);
-    /// Its metadata.
+    /// Returns the entry's metadata.
     fn meta(&self) -> &Meta;
-    /// Hash of its content; indexes of its insert and of its last change.
+    /// Returns the content hash, the create index and the modify index.
     fn stamps(&self) -> [u64; 3];
     /// Sets the hash and the indexes.
     fn stamp(&mut self, stamps: [u64; 3]);
 }
 
-/// What holds for entries of a kind.
+/// Normalization and validation for one kind of entry.
 pub trait Rules {
-    /// Fills in defaults and brings values into their usual form.
+    /// Fills in defaults and converts values to their canonical form.
     fn settle(&mut self) {}
 
-    /// Refuses a name that the kind does not have.
+    /// Validates the entry's name.
     ///
     /// # Errors
-    /// The reference's words.
+    /// Returns Consul's error message if the name is not allowed for this kind.
     fn check_name(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Refuses what contradicts itself.
+    /// Validates the entry on its own.
     ///
     /// # Errors
-    /// The reference's words.
+    /// Returns Consul's error message if the entry is invalid.
     fn check(&self) -> Result<(), String>;
 
-    /// What works and should not stay like that.
+    /// Returns warnings about settings that are valid but not recommended.
     fn warnings(&self) -> Vec<String> {
         Vec::new()
     }
@@ -100,18 +101,19 @@ macro_rules! stamped {
 }
 pub(crate) use stamped;
 
-/// Declares entries: records with a name in front, and metadata, hash and indexes behind.
+/// Declares config entry types: records that start with a name and end with metadata, hash and
+/// indexes.
 macro_rules! entries {
     ($($(#[$doc:meta])* $name:ident { $($rows:tt)* })*) => {
         $crate::shape::records! {$(
             $(#[$doc])*
             $name {
-                /// Its name.
+                /// Name of the entry.
                 "Name" => name: String, always;
                 $($rows)*
                 /// Metadata.
                 "Meta" => meta: $crate::entries::parts::Meta;
-                /// Of the content, to compare by.
+                /// Content hash, used to compare entries.
                 "Hash" => hash: u64;
                 /// Raft index of the insert.
                 "CreateIndex" => create_index: tribune_types::Index, always;
@@ -126,16 +128,16 @@ pub(crate) use entries;
 
 stamped!(MeshDefaults, |_entry| whole::MESH, |_entry, _name| ());
 
-/// Declares the kinds, in the order in which they are listed.
+/// Declares the config entry kinds, in listing order.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal;)*) => {
-        /// A kind of entry.
+        /// The kind of a config entry.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Kind {
             $($(#[$doc])* $kind,)*
         }
 
-        /// An entry of any kind.
+        /// A config entry of any kind.
         #[derive(Clone, Debug, PartialEq)]
         pub enum ConfigEntry {
             $($(#[$doc])* $kind(Box<$kind>),)*
@@ -144,33 +146,34 @@ macro_rules! kinds {
         impl Kind {
             /// All kinds.
             pub const ALL: &[Kind] = &[$(Kind::$kind),*];
-            /// Their names.
+            /// The names of all kinds.
             pub const NAMES: &[&str] = &[$($name),*];
 
-            /// Its name.
+            /// Returns the name of the kind, such as `service-defaults`.
             pub fn name(self) -> &'static str {
                 match self { $(Kind::$kind => $name,)* }
             }
 
-            /// An entry that says nothing.
+            /// Returns an entry of this kind with default values.
             pub fn empty(self) -> ConfigEntry {
                 match self { $(Kind::$kind => ConfigEntry::$kind(Box::default()),)* }
             }
 
-            /// What people may write for it.
+            /// Returns the schema of user input for this kind.
             pub fn shape(self) -> &'static Shape {
                 match self { $(Kind::$kind => &$kind::SHAPE,)* }
             }
 
-            /// The entry in a value that has its shape, as agents show it.
+            /// Deserializes an entry from JSON in the form that the HTTP API returns.
             ///
             /// # Errors
-            /// The value has another one.
+            /// Returns an error if the value does not match the kind's schema.
             pub fn typed(self, value: Value) -> serde_json::Result<ConfigEntry> {
                 Ok(match self { $(Kind::$kind => ConfigEntry::$kind(Box::new($kind::deserialize(value)?)),)* })
             }
 
-            /// The entry in an encoded map.
+            /// Decodes an entry from a MessagePack map and returns it with the number of bytes
+            /// read.
             pub(crate) fn decode(self, bytes: &[u8]) -> Result<(ConfigEntry, usize), msgpack::Error> {
                 Ok(match self { $(Kind::$kind => {
                     let (entry, length) = msgpack::from_prefix::<$kind>(bytes)?;
@@ -180,22 +183,22 @@ macro_rules! kinds {
         }
 
         impl ConfigEntry {
-            /// Its kind.
+            /// Returns the entry's kind.
             pub fn kind(&self) -> Kind {
                 match self { $(ConfigEntry::$kind(_) => Kind::$kind,)* }
             }
 
-            /// Its name.
+            /// Returns the entry's name.
             pub fn name(&self) -> &str {
                 match self { $(ConfigEntry::$kind(entry) => entry.name(),)* }
             }
 
-            /// Gives it a name, if its kind has more than one.
+            /// Sets the name, unless the kind has a fixed one.
             pub fn set_name(&mut self, name: &str) {
                 match self { $(ConfigEntry::$kind(entry) => entry.set_name(name),)* }
             }
 
-            /// Its metadata.
+            /// Returns the entry's metadata.
             pub fn meta(&self) -> &Meta {
                 match self { $(ConfigEntry::$kind(entry) => entry.meta(),)* }
             }
@@ -217,18 +220,18 @@ macro_rules! kinds {
                 match self { $(ConfigEntry::$kind(entry) => entry.settle(),)* }
             }
 
-            /// Refuses a name that its kind does not have.
+            /// Validates the entry's name.
             ///
             /// # Errors
-            /// The reference's words.
+            /// Returns Consul's error message if the name is not allowed for this kind.
             pub fn check_name(&self) -> Result<(), String> {
                 match self { $(ConfigEntry::$kind(entry) => entry.check_name(),)* }
             }
 
-            /// Refuses what contradicts itself.
+            /// Validates the entry on its own.
             ///
             /// # Errors
-            /// The reference's words.
+            /// Returns Consul's error message if the entry is invalid.
             pub fn check(&self) -> Result<(), String> {
                 self.check_name()?;
                 if self.name().is_empty() {
@@ -239,13 +242,13 @@ macro_rules! kinds {
                     return parts::refuse(format!("Name {why}"));
                 }
                 match self { $(ConfigEntry::$kind(entry) => {
-                    entry.overfull().map_or(Ok(()), |list| parts::refuse(format!("{list} has more than {PARTS} parts")))?;
+                    entry.overfull().map_or(Ok(()), |list| parts::refuse(format!("{list} has more than {PARTS} elements")))?;
                     entry.check()?;
                 })* }
                 wrong_name(&self.to_json()).map_or(Ok(()), Err)
             }
 
-            /// What works and should not stay like that.
+            /// Returns warnings about settings that are valid but not recommended.
             pub fn warnings(&self) -> Vec<String> {
                 match self { $(ConfigEntry::$kind(entry) => entry.warnings(),)* }
             }
@@ -256,7 +259,7 @@ macro_rules! kinds {
         }
 
         $(impl $kind {
-            /// The entry, if it is of this kind.
+            /// Returns the entry if it is of this kind.
             pub fn of(entry: &ConfigEntry) -> Option<&$kind> {
                 match entry {
                     ConfigEntry::$kind(entry) => Some(entry),
@@ -274,49 +277,49 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// How a service behaves.
+    /// Defaults for one service.
     ServiceDefaults = "service-defaults";
-    /// How all proxies behave.
+    /// Defaults for all proxies.
     ProxyDefaults = "proxy-defaults";
-    /// Requests go to one service or another by what they ask for.
+    /// L7 routing rules for a service.
     ServiceRouter = "service-router";
-    /// Requests are spread over services.
+    /// Weighted traffic splitting for a service.
     ServiceSplitter = "service-splitter";
-    /// Which instances answer for a service.
+    /// Subsets, redirects and failover for a service.
     ServiceResolver = "service-resolver";
-    /// A way into the mesh.
+    /// Listeners of an ingress gateway.
     IngressGateway = "ingress-gateway";
-    /// A way out of the mesh.
+    /// External services behind a terminating gateway.
     TerminatingGateway = "terminating-gateway";
-    /// Who may call a service.
+    /// Intentions of a destination service.
     ServiceIntentions = "service-intentions";
-    /// What holds for the mesh as a whole.
+    /// Mesh-wide settings.
     MeshDefaults = "mesh";
-    /// Services that others may use.
+    /// Services exported to cluster peers.
     ExportedServices = "exported-services";
-    /// Enterprise.
+    /// Consul Enterprise only.
     SamenessGroup = "sameness-group";
-    /// A way into the mesh whose routes are entries of their own.
+    /// Listeners of an API gateway. Its routes are separate entries.
     ApiGateway = "api-gateway";
-    /// What the leader has bound to the ports of a gateway.
+    /// The routes that the leader has bound to an API gateway's listeners.
     BoundApiGateway = "bound-api-gateway";
-    /// Where HTTP requests at a gateway go.
+    /// An HTTP route of an API gateway.
     HttpRoute = "http-route";
-    /// Where connections at a gateway go.
+    /// A TCP route of an API gateway.
     TcpRoute = "tcp-route";
-    /// A certificate in files of the gateway.
+    /// A certificate stored in files on the gateway's host.
     FileSystemCertificate = "file-system-certificate";
-    /// A certificate with its key.
+    /// A certificate and private key stored in the entry.
     InlineCertificate = "inline-certificate";
-    /// Somebody whose tokens are believed.
+    /// A trusted JWT issuer.
     JwtProvider = "jwt-provider";
 }
 
 impl Kind {
-    /// The kind of this name.
+    /// Parses the name of a kind.
     ///
     /// # Errors
-    /// `invalid config entry kind: <name>`.
+    /// Returns `invalid config entry kind: <name>` for an unknown name.
     pub fn parse(name: &str) -> Result<Kind, String> {
         let found = Kind::ALL.iter().find(|kind| kind.name() == name);
         found.copied().ok_or_else(|| format!("invalid config entry kind: {name}"))
@@ -324,10 +327,11 @@ impl Kind {
 }
 
 impl ConfigEntry {
-    /// Reads what people write, as JSON or from HCL.
+    /// Parses an entry from user input, given as JSON or converted from HCL.
     ///
     /// # Errors
-    /// No kind, unknown keys, values that do not fit (`spec/mesh.md` 1).
+    /// Returns an error if the kind is missing, a key is unknown or a value has the wrong type
+    /// (`spec/mesh.md` 1).
     pub fn read(raw: Value) -> Result<ConfigEntry, String> {
         let Some(kind) = raw.get("Kind").or_else(|| raw.get("kind")) else {
             return Err("Payload does not contain a kind/Kind key at the top level".into());
@@ -336,18 +340,18 @@ impl ConfigEntry {
         let kind = Kind::parse(kind)?;
         let fitted = fit(raw, kind.shape())?;
         if let Some(list) = overfull_list(&fitted, kind.shape(), "") {
-            return Err(format!("{list} has more than {PARTS} parts"));
+            return Err(format!("{list} has more than {PARTS} elements"));
         }
         kind.typed(fitted).map_err(|error| error.to_string())
     }
 
-    /// Fills in defaults, brings values into their usual form and notes what they come to.
+    /// Fills in defaults, converts values to their canonical form and updates the content hash.
     pub fn settle(&mut self) {
         self.settle_content();
         self.seal();
     }
 
-    /// Notes what the content comes to.
+    /// Recomputes the content hash.
     pub fn seal(&mut self) {
         let [_, create_index, modify_index] = self.stamps();
         self.stamp([0; 3]);
@@ -356,33 +360,33 @@ impl ConfigEntry {
         self.stamp([u64::from_be_bytes(hash.finalize().into()), create_index, modify_index]);
     }
 
-    /// Hash of its content; 0 when it was not settled.
+    /// Returns the content hash, or 0 if the entry has not been normalized.
     pub fn hash(&self) -> u64 {
         self.stamps()[0]
     }
 
-    /// Forgets the hash.
+    /// Resets the content hash to 0.
     pub fn unseal(&mut self) {
         let [_, create_index, modify_index] = self.stamps();
         self.stamp([0, create_index, modify_index]);
     }
 
-    /// Raft index of the insert.
+    /// Returns the Raft index at which the entry was created.
     pub fn create_index(&self) -> Index {
         self.stamps()[1]
     }
 
-    /// Raft index of the last change.
+    /// Returns the Raft index of the last change.
     pub fn modify_index(&self) -> Index {
         self.stamps()[2]
     }
 
-    /// Sets the indexes of the insert and of the last change.
+    /// Sets the create and modify indexes.
     pub fn set_indexes(&mut self, create_index: Index, modify_index: Index) {
         self.stamp([self.stamps()[0], create_index, modify_index]);
     }
 
-    /// What the leader says of it; none for kinds of which it says nothing.
+    /// Returns the status written by the leader, or `None` for kinds that have no status.
     pub fn status(&self) -> Option<&Status> {
         match self {
             ConfigEntry::ApiGateway(entry) => Some(&entry.status),
@@ -392,7 +396,7 @@ impl ConfigEntry {
         }
     }
 
-    /// Notes what the leader says of it.
+    /// Sets the status, for kinds that have one.
     pub fn set_status(&mut self, status: Status) {
         match self {
             ConfigEntry::ApiGateway(entry) => entry.status = status,
@@ -402,12 +406,12 @@ impl ConfigEntry {
         }
     }
 
-    /// Takes over what the leader has said of the stored entry; who writes one has no say in that.
+    /// Copies the status from the stored entry. Clients cannot set it.
     pub fn keep_status(&mut self, stored: Option<&ConfigEntry>) {
         self.set_status(stored.and_then(ConfigEntry::status).cloned().unwrap_or_default());
     }
 
-    /// They say the same.
+    /// Returns whether two entries are equal, ignoring hash and indexes.
     pub fn is_same(&self, other: &ConfigEntry) -> bool {
         let mut other = other.clone();
         other.stamp(self.stamps());
@@ -429,13 +433,14 @@ fn overfull_list(value: &Value, shape: &Shape, key: &'static str) -> Option<&'st
     }
 }
 
-/// Fields with names of entries, services, peers and the like.
+/// Fields that hold names of entries, services or peers.
 const NAMES: [&str; 3] = ["Name", "Service", "Peer"];
 
-/// Fields whose content is that of others.
+/// Fields with free-form content, which is not validated.
 const OPAQUE: [&str; 3] = ["Arguments", "Config", "Meta"];
 
-/// Says what is wrong with the first bad name of an entry. Stored entries may have such names: copies of them are not asked.
+/// Returns the error for the first invalid name in an entry. Stored entries may have such names, so
+/// replicated entries are not checked.
 fn wrong_name(value: &Value) -> Option<String> {
     match value {
         Value::Array(parts) => parts.iter().find_map(wrong_name),
@@ -448,7 +453,7 @@ fn wrong_name(value: &Value) -> Option<String> {
     }
 }
 
-/// An entry with its kind in front of its fields.
+/// Serializes an entry with `Kind` as its first field.
 struct Tagged<'a>(&'a ConfigEntry);
 
 impl Serialize for Tagged<'_> {
@@ -461,7 +466,7 @@ impl Serialize for Tagged<'_> {
 }
 
 impl ConfigEntry {
-    /// The map of its fields, encoded.
+    /// Encodes the entry as a MessagePack map.
     pub(crate) fn encoded(&self) -> Result<Vec<u8>, msgpack::Error> {
         let bounds = msgpack::Bounds { depth: msgpack::STORED_DEPTH - 8, bytes: tribune_types::bounds::COMMAND_BYTES };
         let mut out = Vec::with_capacity(256);
@@ -469,13 +474,13 @@ impl ConfigEntry {
         Ok(out)
     }
 
-    /// As JSON.
+    /// Converts the entry to JSON.
     pub fn to_json(&self) -> Value {
         serde_json::to_value(Tagged(self)).unwrap_or_default()
     }
 }
 
-/// For people. On the wire entries have a form of their own: see [`wire`](crate::wire).
+/// The user-facing format. RPC and Raft use a different one: see [`wire`](crate::wire).
 impl Serialize for ConfigEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Tagged(self).serialize(serializer)

@@ -1,4 +1,4 @@
-//! What several kinds of entries have in common, and the checks that go with it.
+//! Types and validation helpers shared by several kinds of config entry.
 
 use crate::shape::{Nanos, records};
 use serde_json::Value;
@@ -12,98 +12,98 @@ use tribune_types::validate::is_header_name;
 /// Metadata of an entry.
 pub type Meta = BTreeMap<String, String>;
 
-/// Stands for all services.
+/// The name that matches all services.
 pub const WILDCARD: &str = "*";
 
-/// Most metadata pairs.
+/// Maximum number of metadata pairs.
 const META_PAIRS: usize = 64;
-/// Longest metadata key, bytes.
+/// Maximum length of a metadata key.
 const META_KEY: usize = 128;
-/// Longest metadata value and longest description, bytes.
+/// Maximum length of a metadata value or a description.
 pub const META_VALUE: usize = 512;
 
 records! {
-    /// Changes of HTTP headers.
+    /// Modifications to HTTP headers.
     HeaderModifiers {
-        /// Added to what is there.
+        /// Headers to append.
         "Add" => add: Meta;
-        /// Put in the place of what is there.
+        /// Headers to set, replacing existing values.
         "Set" => set: Meta;
-        /// Names that are taken out.
+        /// Names of headers to remove.
         "Remove" => remove: Vec<String>;
     }
 
-    /// When an instance that fails is left alone for a while.
+    /// Outlier detection: temporarily ejects failing instances.
     PassiveHealthCheck {
-        /// Time between looks.
+        /// Time between ejection sweeps.
         "Interval" => interval: Nanos;
-        /// Failures in a row that make it fail.
+        /// Number of consecutive failures that triggers an ejection.
         "MaxFailures" => max_failures: u32;
-        /// How often that has a consequence, per cent.
+        /// Probability, in percent, that an outlier is actually ejected.
         "EnforcingConsecutive5xx" => enforcing_consecutive_5xx: Option<u32>;
-        /// Most instances that may be left alone, per cent.
+        /// Maximum percentage of instances that may be ejected.
         "MaxEjectionPercent" => max_ejection_percent: Option<u32>;
-        /// Shortest time for which one is left alone.
+        /// Minimum duration of an ejection.
         "BaseEjectionTime" => base_ejection_time: Option<Nanos>;
     }
 
-    /// An addition to what proxies are told.
+    /// An extension that modifies the generated Envoy configuration.
     EnvoyExtension {
-        /// One of the built-in ones.
+        /// Name of a built-in extension.
         "Name" => name: String, always;
-        /// Nothing works without it.
+        /// Whether a failure to apply the extension fails the whole configuration.
         "Required" => required: bool, always;
-        /// What it wants to know.
+        /// Arguments of the extension.
         "Arguments" => arguments: BTreeMap<String, Value>, always;
-        /// Versions of the servers that it is for.
+        /// Version constraint for the servers.
         "ConsulVersion" => consul_version: String, always;
-        /// Versions of Envoy that it is for.
+        /// Version constraint for Envoy.
         "EnvoyVersion" => envoy_version: String, always;
     }
 
-    /// Logs of proxies.
+    /// Access log settings for proxies.
     AccessLogs {
-        /// There are any.
+        /// Enables access logs.
         "Enabled" => enabled: bool;
-        /// None of connections that no listener wants.
+        /// Disables logging of connections that match no filter chain of a listener.
         "DisableListenerLogs" => disable_listener_logs: bool;
         /// `file`, `stderr` or `stdout`.
         "Type" => kind: String;
-        /// The file.
+        /// Path of the log file.
         "Path" => path: String;
-        /// Form of a line in JSON.
+        /// JSON format of a log line.
         "JSONFormat" => json_format: String;
-        /// Form of a line as text.
+        /// Text format of a log line.
         "TextFormat" => text_format: String;
     }
 
-    /// Versions and ciphers of a listener.
+    /// TLS versions and cipher suites of a listener.
     TlsBounds {
-        /// Oldest version.
+        /// Minimum TLS version.
         "TLSMinVersion" => tls_min_version: String;
-        /// Newest version.
+        /// Maximum TLS version.
         "TLSMaxVersion" => tls_max_version: String;
-        /// Ciphers up to TLS 1.2.
+        /// Cipher suites for TLS 1.2 and earlier.
         "CipherSuites" => cipher_suites: Vec<String>;
     }
 }
 
-/// Refuses with a text.
+/// Returns a validation error with the given message.
 pub fn refuse<T>(text: impl Into<String>) -> Result<T, String> {
     Err(text.into())
 }
 
-/// Several errors in one text.
+/// Combines errors into one message. Returns `Ok` if there are none.
 pub fn all(errors: &[String]) -> Result<(), String> {
     error_list(errors).map_or(Ok(()), Err)
 }
 
-/// The routes, splits and permissions of HTTP have a meaning for this protocol.
+/// Returns whether the protocol is HTTP-based, and so supports routes, splits and L7 permissions.
 pub fn is_http(protocol: &str) -> bool {
     matches!(protocol, "http" | "http2" | "grpc")
 }
 
-/// What is wrong with metadata.
+/// Returns every limit that the metadata exceeds.
 pub fn meta_errors(meta: &Meta) -> Vec<String> {
     let mut errors = Vec::new();
     if meta.len() > META_PAIRS {
@@ -120,18 +120,19 @@ pub fn meta_errors(meta: &Meta) -> Vec<String> {
     errors
 }
 
-/// Refuses metadata that is too long.
+/// Rejects metadata that exceeds the size limits.
 pub fn check_meta(meta: &Meta) -> Result<(), String> {
     all(&meta_errors(meta))
 }
 
-/// Refuses a name that cannot stand in DNS: labels of 1 to 63 bytes, 255 in all.
+/// Returns whether `name` is a valid DNS name: labels of 1 to 63 bytes, 255 in total.
 pub fn is_domain_name(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     !name.is_empty() && name.len() < 255 && name.split('.').all(|label| (1..64).contains(&label.len()))
 }
 
-/// Refuses what is no regular expression. Envoy would refuse all that it is told together with it, and go on with older rules.
+/// Rejects an invalid regular expression. Envoy would reject the whole xDS update and keep its old
+/// rules.
 pub fn check_regex(field: &str, expression: &str) -> Result<(), String> {
     if expression.is_empty() {
         return Ok(());
@@ -142,16 +143,16 @@ pub fn check_regex(field: &str, expression: &str) -> Result<(), String> {
     }
 }
 
-/// Refuses what no header can be called; those with a colon in front stand for other parts of a request.
+/// Rejects an invalid header name. Pseudo-headers, which start with a colon, are allowed.
 pub fn check_header_name(field: &str, name: &str) -> Result<(), String> {
     let plain = name.strip_prefix(':').unwrap_or(name);
     match plain.is_empty() || is_header_name(plain) {
         true => Ok(()),
-        false => refuse(format!("{field}: no header can be called {}", go_quote(name))),
+        false => refuse(format!("{field}: invalid header name {}", go_quote(name))),
     }
 }
 
-/// Refuses what is no HTTP method, and one that stands twice.
+/// Rejects unknown and duplicate HTTP methods.
 pub fn check_methods(methods: &[String], prefix: &str) -> Result<(), String> {
     for (at, method) in methods.iter().enumerate() {
         if !is_method(method) {
@@ -164,20 +165,20 @@ pub fn check_methods(methods: &[String], prefix: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// A method of HTTP, in capitals.
+/// Returns whether `method` is an HTTP method in upper case.
 pub fn is_method(method: &str) -> bool {
     matches!(method, "GET" | "HEAD" | "POST" | "PUT" | "PATCH" | "DELETE" | "CONNECT" | "OPTIONS" | "TRACE")
 }
 
 impl HeaderModifiers {
-    /// It changes nothing.
+    /// Returns whether no header is modified.
     pub fn is_idle(&self) -> bool {
         self.add.is_empty() && self.set.is_empty() && self.remove.is_empty()
     }
 }
 
 impl PassiveHealthCheck {
-    /// Refuses times below zero and more than all.
+    /// Rejects negative durations and percentages above 100.
     pub fn check(&self) -> Result<(), String> {
         let percent = |value: Option<u32>| value.is_none_or(|value| value <= 100);
         let (what, why) = match self {
@@ -198,7 +199,7 @@ impl PassiveHealthCheck {
 }
 
 impl AccessLogs {
-    /// Refuses settings that contradict each other.
+    /// Rejects conflicting settings.
     pub fn check(&self) -> Result<(), String> {
         match self.kind.as_str() {
             "" | "stderr" | "stdout" => {}
@@ -221,7 +222,7 @@ impl AccessLogs {
     }
 }
 
-/// Refuses a mode of mutual TLS that is none.
+/// Rejects an unknown mTLS mode.
 pub fn check_mutual_tls_mode(mode: &str) -> Result<(), String> {
     match mode {
         "" | "strict" | PERMISSIVE => Ok(()),
@@ -232,19 +233,19 @@ pub fn check_mutual_tls_mode(mode: &str) -> Result<(), String> {
     }
 }
 
-/// What is to be said about services that take connections without certificates.
+/// Returns a warning if the mTLS mode is permissive.
 pub fn mutual_tls_warnings(mode: &str, whose: &str) -> Vec<String> {
     let text = format!(
-        "MutualTLSMode=permissive: {whose} can be called without certificates, and then no intention holds. \
-         Go back to strict once all callers are in the mesh."
+        "MutualTLSMode=permissive: {whose} can be called without certificates, which bypasses intentions. \
+         Switch back to strict once all callers are in the mesh."
     );
     if mode == PERMISSIVE { vec![text] } else { Vec::new() }
 }
 
-/// Versions of TLS, the numbered ones in their order.
+/// TLS versions; the numbered ones are in ascending order.
 const TLS_VERSIONS: [&str; 5] = ["TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
 
-/// Ciphers that proxies have up to TLS 1.2.
+/// Cipher suites that proxies support for TLS 1.2 and earlier.
 const CIPHERS: [&str; 14] = [
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
@@ -262,7 +263,7 @@ const CIPHERS: [&str; 14] = [
     "TLS_RSA_WITH_AES_256_CBC_SHA",
 ];
 
-/// Refuses versions and ciphers that are unknown or contradict each other.
+/// Rejects unknown or conflicting TLS versions and cipher suites.
 pub fn check_tls(least: &str, most: &str, ciphers: &[String]) -> Result<(), String> {
     let place = |version: &str| TLS_VERSIONS.iter().position(|known| *known == version);
     for version in [least, most] {

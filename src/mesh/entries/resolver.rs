@@ -1,4 +1,5 @@
-//! `service-resolver`: which instances a service has, and who answers in their place (`spec/mesh.md` 2.5).
+//! The `service-resolver` config entry: subsets, redirects, failover and load balancing
+//! (`spec/mesh.md` 2.5).
 
 use super::defaults::{FailoverPolicy, PrioritizeByLocality, check_locality};
 use super::parts::*;
@@ -9,89 +10,89 @@ use tribune_filter::Filter;
 use tribune_types::{CheckServiceNode, GoDuration, go_quote};
 
 entries! {
-    /// Which instances answer for a service.
+    /// Selects the instances that serve requests for a service.
     ServiceResolver {
-        /// How long a connection may take; 5 s when not set.
+        /// Timeout for establishing a connection; 5 s by default.
         "ConnectTimeout" => connect_timeout: GoDuration;
-        /// How long an answer may take.
+        /// Timeout for receiving a response.
         "RequestTimeout" => request_timeout: GoDuration;
-        /// The subset of requests that name none.
+        /// Subset used when a request names none.
         "DefaultSubset" => default_subset: String;
-        /// Parts of the instances, by name.
+        /// Named subsets of the instances.
         "Subsets" => subsets: BTreeMap<String, Subset>;
-        /// Another service answers always.
+        /// Sends all requests to another target.
         "Redirect" => redirect: Option<Redirect>;
-        /// Others answer while no instance can, by subset; `*` is for all.
+        /// Failover targets by subset name; `*` applies to all subsets.
         "Failover" => failover: BTreeMap<String, Failover>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "PrioritizeByLocality" => prioritize_by_locality: Option<PrioritizeByLocality>;
-        /// How an instance is chosen.
+        /// Load balancing policy.
         "LoadBalancer" => load_balancer: Option<LoadBalancer>;
     }
 }
 
 records! {
-    /// Some instances of a service.
+    /// A subset of a service's instances.
     Subset {
-        /// An expression that is true of them.
+        /// Filter expression that selects the instances.
         "Filter" => filter: String;
-        /// Without those in warning.
+        /// Excludes instances in the warning state.
         "OnlyPassing" => only_passing: bool;
     }
 
-    /// Who answers in the place of a service.
+    /// The target that replaces a service.
     Redirect {
-        /// The service; the same one when empty.
+        /// Target service; the resolver's own if empty.
         "Service" => service: String;
-        /// A subset of it.
+        /// Target subset.
         "ServiceSubset" => service_subset: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Namespace" => namespace: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Partition" => partition: String;
-        /// Where it is.
+        /// Target datacenter.
         "Datacenter" => datacenter: String;
-        /// The peer that it comes from.
+        /// Peer that the target is imported from.
         "Peer" => peer: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "SamenessGroup" => sameness_group: String;
     }
 
-    /// Who answers while no instance can.
+    /// The targets to use when no instance is healthy.
     Failover {
-        /// The service; the same one when empty.
+        /// Target service; the resolver's own if empty.
         "Service" => service: String;
-        /// A subset of it.
+        /// Target subset.
         "ServiceSubset" => service_subset: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Namespace" => namespace: String;
-        /// Datacenters in their order.
+        /// Datacenters in priority order.
         "Datacenters" => datacenters: Vec<String>;
-        /// Places in their order.
+        /// Targets in priority order.
         "Targets" => targets: Vec<FailoverTarget>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Policy" => policy: Option<FailoverPolicy>;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "SamenessGroup" => sameness_group: String;
     }
 
-    /// A place where a service may be answered for.
+    /// One failover target.
     FailoverTarget {
-        /// The service; the same one when empty.
+        /// Target service; the resolver's own if empty.
         "Service" => service: String;
-        /// A subset of it.
+        /// Target subset.
         "ServiceSubset" => service_subset: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Partition" => partition: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Namespace" => namespace: String;
-        /// Where it is.
+        /// Target datacenter.
         "Datacenter" => datacenter: String;
-        /// The peer that it comes from.
+        /// Peer that the target is imported from.
         "Peer" => peer: String;
     }
 
-    /// How an instance is chosen.
+    /// A load balancing policy.
     LoadBalancer {
         /// `random`, `round_robin`, `least_request`, `ring_hash` or `maglev`.
         "Policy" => policy: String;
@@ -99,53 +100,54 @@ records! {
         "RingHashConfig" => ring_hash_config: Option<RingHash>;
         /// For `least_request`.
         "LeastRequestConfig" => least_request_config: Option<LeastRequest>;
-        /// What of a request decides.
+        /// Request attributes to hash.
         "HashPolicies" => hash_policies: Vec<HashPolicy>;
     }
 
-    /// Sizes of the ring.
+    /// Settings of the `ring_hash` policy.
     RingHash {
-        /// Least.
+        /// Minimum number of ring entries.
         "MinimumRingSize" => minimum_ring_size: u64;
-        /// Most.
+        /// Maximum number of ring entries.
         "MaximumRingSize" => maximum_ring_size: u64;
     }
 
-    /// How many instances are compared.
+    /// Settings of the `least_request` policy.
     LeastRequest {
-        /// So many.
+        /// Number of random instances to compare.
         "ChoiceCount" => choice_count: u32;
     }
 
-    /// A part of a request that decides which instance gets it.
+    /// A request attribute used for consistent hashing.
     HashPolicy {
         /// `header`, `cookie` or `query_parameter`.
         "Field" => field: String;
-        /// Its name.
+        /// Name of the header, cookie or query parameter.
         "FieldValue" => field_value: String;
-        /// How the cookie is made when there is none.
+        /// Settings for generating the cookie if the request has none.
         "CookieConfig" => cookie_config: Option<Cookie>;
-        /// The address of the caller decides.
+        /// Hashes the client's IP address.
         "SourceIP" => source_ip: bool;
-        /// Nothing behind this one counts when it is there.
+        /// Skips the remaining policies if this one yields a hash.
         "Terminal" => terminal: bool;
     }
 
-    /// How a cookie is made.
+    /// Settings of a generated affinity cookie.
     Cookie {
-        /// It ends with the session.
+        /// Generates a session cookie, without an expiry.
         "Session" => session: bool;
-        /// How long it holds.
+        /// Lifetime of the cookie.
         "TTL" => ttl: Nanos;
-        /// Its path.
+        /// Path attribute of the cookie.
         "Path" => path: String;
     }
 }
 
-/// Most places that answer while no instance can. Each of them stands in the chains of all services that lead to this one.
+/// Maximum number of failover targets. Each one appears in the chain of every service that reaches
+/// this one.
 const PLACES: usize = 1000;
 
-/// Longest name of a subset.
+/// Maximum length of a subset name.
 const SUBSET_NAME: usize = 63;
 
 fn check_subset_name(name: &str) -> Result<(), String> {
@@ -162,7 +164,7 @@ fn check_subset_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses what only the Enterprise version does.
+/// Rejects settings that require Consul Enterprise.
 fn check_enterprise(set: &[(&str, &str)]) -> Result<(), String> {
     match set.iter().find(|(_, value)| !value.is_empty()) {
         Some((name, _)) => refuse(format!("Setting {name} requires Consul Enterprise")),
@@ -171,19 +173,20 @@ fn check_enterprise(set: &[(&str, &str)]) -> Result<(), String> {
 }
 
 impl ServiceResolver {
-    /// The subset exists; no subset always does.
+    /// Returns whether the subset is defined. The empty name always is.
     pub fn has_subset(&self, name: &str) -> bool {
         name.is_empty() || self.subsets.contains_key(name)
     }
 
-    /// It changes nothing.
+    /// Returns whether the resolver has only default settings.
     pub fn is_idle(&self) -> bool {
         let (name, meta, hash) = (self.name.clone(), self.meta.clone(), self.hash);
         let (create_index, modify_index) = (self.create_index, self.modify_index);
         *self == ServiceResolver { name, meta, hash, create_index, modify_index, ..ServiceResolver::default() }
     }
 
-    /// A subset that is named for this very service must exist.
+    /// Returns whether `service` refers to this resolver's service, whose subsets can be checked
+    /// here.
     fn is_own(&self, service: &str) -> bool {
         service.is_empty() || service == self.name
     }
@@ -254,7 +257,7 @@ impl ServiceResolver {
             ));
         }
         if targets.len().max(datacenters.len()) > PLACES {
-            return refuse(format!("more than {PLACES} places"));
+            return refuse(format!("more than {PLACES} targets"));
         }
         let also = [("Datacenters", datacenters.is_empty()), ("ServiceSubset", service_subset.is_empty())];
         let also = also.into_iter().chain([("Service", service.is_empty())]);
@@ -318,7 +321,7 @@ impl Rules for ServiceResolver {
 }
 
 impl LoadBalancer {
-    /// What a request is decides who gets it.
+    /// Returns whether the policy uses consistent hashing.
     pub fn is_hash_based(&self) -> bool {
         matches!(self.policy.as_str(), "maglev" | "ring_hash")
     }

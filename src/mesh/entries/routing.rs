@@ -1,4 +1,5 @@
-//! `service-router` and `service-splitter`: where requests for a service go (`spec/mesh.md` 2.3, 2.4).
+//! The `service-router` and `service-splitter` config entries: L7 routing and traffic splitting
+//! (`spec/mesh.md` 2.3, 2.4).
 
 use super::parts::*;
 use super::{Rules, entries};
@@ -8,145 +9,145 @@ use std::collections::BTreeSet;
 use tribune_types::{GoDuration, go_quote};
 
 entries! {
-    /// Requests go to one service or another by what they ask for.
+    /// Routes requests to services by path, header, query parameter or method.
     ServiceRouter {
-        /// The first one that matches counts; what none matches goes to the service itself.
+        /// The first matching route wins. Unmatched requests go to the service itself.
         "Routes" => routes: Vec<Route>, always;
     }
 
-    /// Requests are spread over services.
+    /// Splits requests between services by weight.
     ServiceSplitter {
-        /// Their weights are 100 together.
+        /// The splits, whose weights add up to 100.
         "Splits" => splits: Vec<Split>, always;
     }
 }
 
 records! {
-    /// A way for some requests.
+    /// A route of a service router.
     Route {
-        /// Which ones; all when absent.
+        /// Match criteria. If absent, all requests match.
         "Match" => matching: Option<RouteMatch>;
-        /// Where they go; to the service itself when absent.
+        /// Destination. If absent, requests go to the service itself.
         "Destination" => destination: Option<RouteDestination>;
     }
 
-    /// Which requests a route is for.
+    /// The match criteria of a route.
     RouteMatch {
-        /// What must hold of a request.
+        /// HTTP criteria.
         "HTTP" => http: Option<HttpMatch>;
     }
 
-    /// What must hold of a request.
+    /// Conditions on an HTTP request.
     HttpMatch {
-        /// The whole path.
+        /// Exact path.
         "PathExact" => path_exact: String;
-        /// Its beginning.
+        /// Path prefix.
         "PathPrefix" => path_prefix: String;
-        /// A pattern for it.
+        /// Regular expression for the path.
         "PathRegex" => path_regex: String;
-        /// Paths are compared without case.
+        /// Compares paths case-insensitively.
         "CaseInsensitive" => case_insensitive: bool;
-        /// Headers, all of them.
+        /// Header conditions, all of which must match.
         "Header" => header: Vec<HeaderMatch>;
-        /// Parameters, all of them.
+        /// Query parameter conditions, all of which must match.
         "QueryParam" => query_param: Vec<QueryMatch>;
-        /// Methods, one of them.
+        /// Methods, one of which must match.
         "Methods" => methods: Vec<String>;
     }
 
-    /// What must hold of a header.
+    /// A condition on a request header.
     HeaderMatch {
-        /// Its name.
+        /// Header name.
         "Name" => name: String, always;
-        /// It is there.
+        /// Matches if the header is present.
         "Present" => present: bool;
-        /// Its value.
+        /// Exact value.
         "Exact" => exact: String;
-        /// Beginning of its value.
+        /// Prefix of the value.
         "Prefix" => prefix: String;
-        /// End of its value.
+        /// Suffix of the value.
         "Suffix" => suffix: String;
-        /// A pattern for its value.
+        /// Regular expression for the value.
         "Regex" => regex: String;
-        /// The opposite must hold.
+        /// Negates the condition.
         "Invert" => invert: bool;
     }
 
-    /// What must hold of a parameter.
+    /// A condition on a query parameter.
     QueryMatch {
-        /// Its name.
+        /// Parameter name.
         "Name" => name: String, always;
-        /// It is there.
+        /// Matches if the parameter is present.
         "Present" => present: bool;
-        /// Its value.
+        /// Exact value.
         "Exact" => exact: String;
-        /// A pattern for its value.
+        /// Regular expression for the value.
         "Regex" => regex: String;
     }
 
-    /// Where requests of a route go, and how.
+    /// The destination of a route, with its timeouts and retry policy.
     RouteDestination {
-        /// How long an answer may take.
+        /// Timeout for receiving a response.
         "RequestTimeout" => request_timeout: GoDuration;
-        /// How long a request may stand still.
+        /// Maximum time that a request may be idle.
         "IdleTimeout" => idle_timeout: GoDuration;
-        /// The service; that of the router when empty.
+        /// Destination service; the router's own if empty.
         "Service" => service: String;
-        /// A subset of it.
+        /// Destination subset.
         "ServiceSubset" => service_subset: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Namespace" => namespace: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Partition" => partition: String;
-        /// Stands in the place of the part of the path that matched.
+        /// Replacement for the matched part of the path.
         "PrefixRewrite" => prefix_rewrite: String;
-        /// How often a request is tried again.
+        /// Maximum number of retries.
         "NumRetries" => num_retries: u32;
-        /// It is tried again when no connection came about.
+        /// Retries when connecting fails.
         "RetryOnConnectFailure" => retry_on_connect_failure: bool;
-        /// It is tried again in these cases.
+        /// Conditions that trigger a retry.
         "RetryOn" => retry_on: Vec<String>;
-        /// It is tried again after these answers.
+        /// Response status codes that trigger a retry.
         "RetryOnStatusCodes" => retry_on_status_codes: Vec<u32>;
-        /// Changes of the request's headers.
+        /// Modifications to request headers.
         "RequestHeaders" => request_headers: Option<HeaderModifiers>;
-        /// Changes of the answer's headers.
+        /// Modifications to response headers.
         "ResponseHeaders" => response_headers: Option<HeaderModifiers>;
     }
 
-    /// A part of the requests.
+    /// A weighted share of a service's requests.
     Split {
-        /// Per cent of them.
+        /// Percentage of requests.
         "Weight" => weight: Weight, always;
-        /// The service; that of the splitter when empty.
+        /// Destination service; the splitter's own if empty.
         "Service" => service: String;
-        /// A subset of it.
+        /// Destination subset.
         "ServiceSubset" => service_subset: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Namespace" => namespace: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Partition" => partition: String;
-        /// Changes of the request's headers.
+        /// Modifications to request headers.
         "RequestHeaders" => request_headers: Option<HeaderModifiers>;
-        /// Changes of the answer's headers.
+        /// Modifications to response headers.
         "ResponseHeaders" => response_headers: Option<HeaderModifiers>;
     }
 }
 
-/// A share in hundredths of a per cent: the finest that proxies know.
+/// A split weight in hundredths of a percent, the finest resolution that proxies support.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Weight(pub i64);
 
 impl Weight {
-    /// All of it.
+    /// 100 percent.
     pub const ALL: Weight = Weight(10_000);
 
-    /// Per cent.
+    /// Returns the weight as a percentage.
     pub fn percent(self) -> f64 {
         self.0 as f64 / 100.0
     }
 
-    /// The share of a share.
+    /// Returns this weight as a fraction of `whole`.
     pub fn of(self, whole: Weight) -> Weight {
         Weight((self.0 as f64 * whole.0 as f64 / Weight::ALL.0 as f64).round() as i64)
     }
@@ -154,7 +155,7 @@ impl Weight {
 
 impl Serialize for Weight {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // whole numbers without a point, as Go writes them
+        // Like Go, write integers without a decimal point.
         if serializer.is_human_readable() && self.0 % 100 == 0 {
             return serializer.serialize_i64(self.0 / 100);
         }
@@ -176,7 +177,7 @@ impl Shaped for Weight {
     }
 }
 
-/// Cases in which a request may be tried again.
+/// Valid `RetryOn` conditions.
 const RETRY_ON: [&str; 12] = [
     "5xx",
     "gateway-error",
@@ -192,13 +193,13 @@ const RETRY_ON: [&str; 12] = [
     "unavailable",
 ];
 
-/// How many of these are true.
+/// Counts the values that are true.
 pub fn count<const N: usize>(set: [bool; N]) -> usize {
     set.iter().filter(|set| **set).count()
 }
 
 impl HttpMatch {
-    /// Everything matches.
+    /// Returns whether there are no conditions, so that every request matches.
     pub fn is_idle(&self) -> bool {
         *self == HttpMatch::default()
     }

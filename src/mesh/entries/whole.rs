@@ -1,35 +1,35 @@
-//! `mesh` and `exported-services`: what holds for the mesh as a whole, and who outside of it may use its services
-//! (`spec/mesh.md` 2.9, 2.10).
+//! The `mesh` and `exported-services` config entries: mesh-wide settings, and services exported to
+//! cluster peers (`spec/mesh.md` 2.9, 2.10).
 
 use super::parts::*;
 use super::{Rules, entries};
 use crate::shape::records;
 use tribune_types::Index;
 
-/// The only name of `mesh`, which stands in no body.
+/// The fixed name of the `mesh` entry. It never appears in a request or response body.
 pub const MESH: &str = "mesh";
 
-/// The only name of `exported-services`.
+/// The only valid name for an `exported-services` entry.
 pub const EXPORTS: &str = "default";
 
 records! {
-    /// What holds for the mesh as a whole.
+    /// Mesh-wide settings.
     MeshDefaults {
-        /// For proxies without listed upstreams.
+        /// Transparent proxy settings.
         "TransparentProxy" => transparent_proxy: MeshTransparentProxy;
-        /// Services may be set to take connections without TLS.
+        /// Allows services to enable permissive mTLS.
         "AllowEnablingPermissiveMutualTLS" => allow_enabling_permissive_mutual_tls: bool;
-        /// Proxies refuse routes to clusters that they do not know.
+        /// Makes proxies reject routes to unknown clusters.
         "ValidateClusters" => validate_clusters: bool;
-        /// Versions and ciphers.
+        /// TLS versions and cipher suites.
         "TLS" => tls: Option<MeshTls>;
-        /// How requests are read.
+        /// HTTP settings.
         "HTTP" => http: Option<MeshHttp>;
-        /// Traffic to other clusters.
+        /// Cluster peering settings.
         "Peering" => peering: Option<MeshPeering>;
         /// Metadata.
         "Meta" => meta: Meta;
-        /// Of the content, to compare by.
+        /// Content hash, used to compare entries.
         "Hash" => hash: u64;
         /// Raft index of the insert.
         "CreateIndex" => create_index: Index, always;
@@ -37,87 +37,88 @@ records! {
         "ModifyIndex" => modify_index: Index, always;
     }
 
-    /// For proxies without listed upstreams.
+    /// Mesh-wide transparent proxy settings.
     MeshTransparentProxy {
-        /// They reach services of the mesh alone.
+        /// Blocks traffic to destinations outside the mesh.
         "MeshDestinationsOnly" => mesh_destinations_only: bool, always;
     }
 
-    /// Versions and ciphers of proxies.
+    /// TLS versions and cipher suites between proxies.
     MeshTls {
-        /// Of connections to a service.
+        /// Settings for inbound connections.
         "Incoming" => incoming: Option<TlsBounds>;
-        /// Of connections from a service.
+        /// Settings for outbound connections.
         "Outgoing" => outgoing: Option<TlsBounds>;
     }
 
-    /// How requests are read.
+    /// Mesh-wide HTTP settings.
     MeshHttp {
-        /// Services see no header about the certificates of callers.
+        /// Removes the `x-forwarded-client-cert` header from requests to services.
         "SanitizeXForwardedClientCert" => sanitize_x_forwarded_client_cert: bool, always;
-        /// Of requests to a service.
+        /// Settings for inbound requests.
         "Incoming" => incoming: Option<MeshIncoming>;
     }
 
-    /// How requests to a service are read.
+    /// Settings for inbound HTTP requests.
     MeshIncoming {
-        /// What is made of their paths and headers.
+        /// Normalization of paths and headers.
         "RequestNormalization" => request_normalization: Option<Normalization>;
     }
 
-    /// What is made of paths and headers before rules look at them.
+    /// Normalization applied to paths and headers before L7 intentions are evaluated.
     Normalization {
-        /// Paths stay as they came: rules about paths can then be evaded.
+        /// Disables path normalization, which lets clients bypass path-based intentions.
         "InsecureDisablePathNormalization" => insecure_disable_path_normalization: bool, always;
-        /// Several slashes are one.
+        /// Merges consecutive slashes.
         "MergeSlashes" => merge_slashes: bool, always;
-        /// What becomes of escaped slashes.
+        /// Action for paths with escaped slashes.
         "PathWithEscapedSlashesAction" => path_with_escaped_slashes_action: String, always;
-        /// What becomes of headers with underscores.
+        /// Action for headers whose names contain underscores.
         "HeadersWithUnderscoresAction" => headers_with_underscores_action: String, always;
     }
 
-    /// Traffic to other clusters.
+    /// Mesh-wide cluster peering settings.
     MeshPeering {
-        /// Servers reach theirs through mesh gateways.
+        /// Sends control plane traffic between peers through mesh gateways.
         "PeerThroughMeshGateways" => peer_through_mesh_gateways: bool, always;
     }
 
-    /// A service that others may use.
+    /// A service exported to other clusters.
     ExportedService {
-        /// Its name; `*` is all.
+        /// Name of the service, or `*` for all.
         "Name" => name: String, always;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Namespace" => namespace: String;
-        /// Who they are.
+        /// Consumers that may use the service.
         "Consumers" => consumers: Vec<Consumer>;
     }
 
-    /// Somebody outside who may use a service.
+    /// A consumer of an exported service.
     Consumer {
-        /// Enterprise.
+        /// Consul Enterprise only.
         "Partition" => partition: String;
-        /// A peer.
+        /// Name of a cluster peer.
         "Peer" => peer_name: String;
-        /// Enterprise.
+        /// Consul Enterprise only.
         "SamenessGroup" => sameness_group: String;
     }
 }
 
 entries! {
-    /// Services that others may use.
+    /// The services exported to cluster peers.
     ExportedServices {
-        /// The services.
+        /// Exported services.
         "Services" => services: Vec<ExportedService>;
     }
 
-    /// Enterprise: it can be read and is always refused.
+    /// A sameness group (Consul Enterprise only). It can be parsed, but validation always rejects
+    /// it.
     SamenessGroup {
-        /// Its members answer for each other.
+        /// Uses the members as default failover targets.
         "DefaultForFailover" => default_for_failover: bool;
-        /// This cluster is one of them.
+        /// Includes the local cluster in the group.
         "IncludeLocal" => include_local: bool;
-        /// Its members.
+        /// Members of the group.
         "Members" => members: Vec<Consumer>, always;
     }
 }
@@ -128,7 +129,7 @@ impl Rules for SamenessGroup {
     }
 }
 
-/// What may become of escaped slashes.
+/// Valid actions for paths with escaped slashes.
 const SLASHES: [&str; 5] = [
     "IMPLEMENTATION_SPECIFIC_DEFAULT",
     "KEEP_UNCHANGED",
@@ -137,7 +138,7 @@ const SLASHES: [&str; 5] = [
     "UNESCAPE_AND_FORWARD",
 ];
 
-/// What may become of headers with underscores.
+/// Valid actions for headers with underscores.
 const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Normalization {
@@ -157,12 +158,12 @@ impl Normalization {
 }
 
 impl MeshDefaults {
-    /// Services are not told whose certificate a request came with.
+    /// Returns whether the `x-forwarded-client-cert` header is removed from requests to services.
     pub fn hides_callers(&self) -> bool {
         self.http.as_ref().is_some_and(|http| http.sanitize_x_forwarded_client_cert)
     }
 
-    /// What is made of requests to services, if anything is said about it.
+    /// Returns the normalization settings for inbound requests, if any.
     pub fn normalization(&self) -> Option<&Normalization> {
         self.http.as_ref()?.incoming.as_ref()?.request_normalization.as_ref()
     }
@@ -182,7 +183,7 @@ impl Rules for MeshDefaults {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let text = "AllowEnablingPermissiveMutualTLS=true: whoever may write the defaults of a service can open it to callers \
+        let text = "AllowEnablingPermissiveMutualTLS=true: anyone who can write a service's defaults can open it to callers \
                     without certificates. Set it to false again when all services are in the mesh.";
         if self.allow_enabling_permissive_mutual_tls { vec![text.to_owned()] } else { Vec::new() }
     }

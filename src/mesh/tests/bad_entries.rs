@@ -1,10 +1,10 @@
-//! What is refused of each kind, with the reference's words (`spec/mesh.md` 2).
+//! Validation errors for each entry kind, with Consul's messages (`spec/mesh.md` 2).
 
 use super::tried;
 use crate::Kind;
 use serde_json::{Value, json};
 
-/// Fields of an entry, and why it is refused; the kind stands in front of its cases.
+/// For each kind, pairs of an entry's fields and the expected error.
 type Cases = &'static [(&'static str, &'static [(&'static str, &'static str)])];
 
 const CASES: Cases = &[
@@ -90,7 +90,7 @@ const CASES: Cases = &[
             ),
             (
                 r#"{"Name":"a","Routes":[{"Match":{"HTTP":{"Header":[{"Name":"x y","Exact":"z"}]}}}]}"#,
-                r#"Route[0] Header[0] Name: no header can be called "x y""#,
+                r#"Route[0] Header[0] Name: invalid header name "x y""#,
             ),
             (
                 r#"{"Name":"a","Routes":[{"Match":{"HTTP":{"QueryParam":[{"Name":"x","Regex":"[a"}]}}}]}"#,
@@ -290,7 +290,7 @@ const CASES: Cases = &[
             ),
             (
                 r#"{"Name":"db","Sources":[{"Name":"a","Permissions":[{"Action":"deny","HTTP":{"Header":[{"Name":"x:","Present":true}]}}]}]}"#,
-                r#"Sources[0].Permissions[0].HTTP.Header[0].Name: no header can be called "x:""#,
+                r#"Sources[0].Permissions[0].HTTP.Header[0].Name: invalid header name "x:""#,
             ),
         ],
     ),
@@ -418,19 +418,19 @@ fn lists_are_bounded() {
         |count: usize| (0..count).map(|at| json!({"Name": format!("s{at}"), "Action": "deny"})).collect::<Vec<_>>();
     let intentions = |count| tried(json!({"Kind": "service-intentions", "Name": "db", "Sources": named(count)}));
     assert!(intentions(10_000).is_ok());
-    assert_eq!(intentions(10_001).err().as_deref(), Some("Sources has more than 10000 parts"));
+    assert_eq!(intentions(10_001).err().as_deref(), Some("Sources has more than 10000 elements"));
     let listeners = |count: usize| {
         let services: Vec<_> = (0..count).map(|at| json!({"Name": format!("s{at}")})).collect();
         let listener = json!({"Port": 1, "Protocol": "http", "Services": services});
         tried(json!({"Kind": "ingress-gateway", "Name": "g", "Listeners": [listener]}))
     };
-    assert_eq!(listeners(10_001).err().as_deref(), Some("Services has more than 10000 parts"));
+    assert_eq!(listeners(10_001).err().as_deref(), Some("Services has more than 10000 elements"));
     let resolver = |count: usize| {
         let targets: Vec<_> = (0..count).map(|at| json!({"Peer": format!("p{at}")})).collect();
         tried(json!({"Kind": "service-resolver", "Name": "a", "Failover": {"*": {"Targets": targets}}}))
     };
     assert!(resolver(1000).is_ok());
-    assert_eq!(resolver(1001).err().as_deref(), Some(r#"Bad Failover["*"]: more than 1000 places"#));
+    assert_eq!(resolver(1001).err().as_deref(), Some(r#"Bad Failover["*"]: more than 1000 targets"#));
 }
 
 #[test]
@@ -440,7 +440,7 @@ fn each_kind_refuses_what_contradicts_itself() {
             let mut body: Value = serde_json::from_str(fields).unwrap();
             body["Kind"] = (*kind).into();
             let error = tried(body).expect_err(fields);
-            assert!(error.contains(wanted), "{kind} {fields}\nwanted {wanted}\ngot    {error}");
+            assert!(error.contains(wanted), "{kind} {fields}\nexpected {wanted}\ngot      {error}");
         }
     }
 }
@@ -449,7 +449,7 @@ fn each_kind_refuses_what_contradicts_itself() {
 fn every_entry_has_a_name() {
     for kind in Kind::ALL {
         let refused = tried(json!({"Kind": kind.name()})).err();
-        // these have one each
+        // These kinds have a fixed name.
         let is_named = matches!(kind, Kind::MeshDefaults | Kind::ProxyDefaults);
         assert_eq!(refused.as_deref(), (!is_named).then_some("Name is required"), "{}", kind.name());
     }

@@ -1,4 +1,4 @@
-//! Changes after which entries would contradict each other.
+//! Tests for validation across entries.
 
 use super::{entry, remove, store, write};
 use crate::Kind;
@@ -16,7 +16,7 @@ fn redirect(service: &str, other: &str) -> Value {
     json!({"Kind": "service-resolver", "Name": service, "Redirect": {"Service": other}})
 }
 
-/// What is stored, what is written then, and why it is refused.
+/// Returns the test cases: stored entries, the entry to write, and the expected error.
 fn cases() -> Vec<(Vec<Value>, Value, &'static str)> {
     let http = || json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}});
     let permissions = json!({"Kind": "service-intentions", "Name": "web", "Sources": [{"Name": "a", "Permissions":
@@ -91,7 +91,7 @@ fn changes_that_contradict_others_are_refused() {
     for (before, change, wanted) in cases() {
         let mut stored = store(before.into_iter().map(entry));
         let error = write(&mut stored, entry(change.clone())).expect_err(&change.to_string());
-        assert!(error.contains(wanted), "{change}\nwanted {wanted}\ngot    {error}");
+        assert!(error.contains(wanted), "{change}\nexpected {wanted}\ngot      {error}");
     }
 }
 
@@ -112,11 +112,11 @@ fn what_others_need_stays() {
     assert!(error.starts_with("cannot delete jwt provider config entry referenced by an intention"), "{error}");
 }
 
-/// Writes splitters one after the other until one is refused.
+/// Writes the splitters in order and returns the first error.
 fn refused_at_last(splitters: impl IntoIterator<Item = Value>) -> String {
     let protocol = entry(json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
     let mut stored = store([protocol]);
-    splitters.into_iter().find_map(|splitter| write(&mut stored, entry(splitter)).err()).expect("one is too many")
+    splitters.into_iter().find_map(|splitter| write(&mut stored, entry(splitter)).err()).expect("a write is rejected")
 }
 
 #[test]
@@ -124,20 +124,20 @@ fn no_write_makes_the_chain_of_another_service_too_large() {
     let parts: Vec<_> =
         (0..5001).map(|at| json!({"Weight": if at == 0 { 100 } else { 0 }, "Service": format!("part-{at}")})).collect();
     let wide = json!({"Kind": "service-splitter", "Name": "wide", "Splits": parts});
-    // twice the parts, two steps away from the one that is written last
+    // This chain gets twice the splits, and is two levels above the splitter written last.
     let both = json!({"Kind": "service-splitter", "Name": "first", "Splits":
         [{"Weight": 50, "Service": "left"}, {"Weight": 50, "Service": "right"}]});
     let error = refused_at_last([both, splitter("left", "wide"), splitter("right", "wide"), wide]);
-    assert!(error.contains("splits requests into more than 10000 parts"), "{error}");
+    assert!(error.contains("has more than 10000 splits"), "{error}");
     let error = refused_at_last((0..70).map(|at| splitter(&format!("s{at}"), &format!("s{}", at + 1))));
-    assert!(error.contains("more than 64 splitters that lead to each other"), "{error}");
+    assert!(error.contains("more than 64 nested splitters"), "{error}");
 }
 
 #[test]
 fn a_chain_that_was_broken_before_holds_up_nobody_else() {
     let http = entry(json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
     let mut stored = store([http]);
-    // as an older version has stored it
+    // Store a cycle without validation, as an older version could have.
     stored.push(std::sync::Arc::new(entry(splitter("web", "api"))));
     stored.push(std::sync::Arc::new(entry(splitter("api", "web"))));
     assert_eq!(write(&mut stored, entry(redirect("db", "api-2"))), Ok(()));
@@ -145,6 +145,6 @@ fn a_chain_that_was_broken_before_holds_up_nobody_else() {
     assert_eq!(write(&mut stored, entry(timeout)), Ok(()));
     let deny = json!({"Kind": "service-intentions", "Name": "web", "Sources": [{"Name": "x", "Action": "deny"}]});
     assert_eq!(write(&mut stored, entry(deny)), Ok(()));
-    assert!(write(&mut stored, entry(splitter("web", "api"))).is_err(), "who writes it is told");
+    assert!(write(&mut stored, entry(splitter("web", "api"))).is_err(), "rewriting the broken entry fails");
     assert_eq!(write(&mut stored, entry(splitter("web", "db"))), Ok(()));
 }

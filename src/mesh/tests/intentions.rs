@@ -1,4 +1,4 @@
-//! Who may call whom.
+//! Tests for intention precedence and the legacy API.
 
 use super::{entry, store};
 use crate::entries::ServiceIntentions;
@@ -85,7 +85,7 @@ fn what_was_written_as_a_whole_is_not_for_the_older_endpoints() {
     let entries = some();
     let db = entries.named(Kind::ServiceIntentions, "db").unwrap();
     let db = ServiceIntentions::of(&db).unwrap();
-    let refused = create(Some(db), "db", db.sources[0].clone()).expect_err("no ids there");
+    let refused = create(Some(db), "db", db.sources[0].clone()).expect_err("the entry has no legacy IDs");
     assert!(refused.starts_with("cannot use legacy intention API to edit intentions with a destination of \"db\""));
     let mut web = db.sources[0].clone();
     (web.name, web.action) = ("web".into(), "allow".into());

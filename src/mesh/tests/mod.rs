@@ -1,4 +1,4 @@
-//! Entries as people write them, good and bad, alone and together.
+//! Tests for parsing and validating config entries, and shared helpers.
 
 mod bad_entries;
 mod budget;
@@ -13,7 +13,7 @@ use crate::{ConfigEntry, Kind, graph as rules};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What becomes of a body: read, settled and checked.
+/// Parses, normalizes and validates an entry.
 pub fn tried(body: Value) -> Result<ConfigEntry, String> {
     let mut entry = ConfigEntry::read(body)?;
     entry.settle();
@@ -21,12 +21,12 @@ pub fn tried(body: Value) -> Result<ConfigEntry, String> {
     Ok(entry)
 }
 
-/// An entry that must be good.
+/// Parses an entry and panics if it is invalid.
 pub fn entry(body: Value) -> ConfigEntry {
     tried(body.clone()).unwrap_or_else(|error| panic!("{body}: {error}"))
 }
 
-/// Entries that are written one after the other.
+/// Writes the entries in order and returns the resulting set.
 pub fn store(entries: impl IntoIterator<Item = ConfigEntry>) -> Vec<Arc<ConfigEntry>> {
     let mut stored = Vec::new();
     for entry in entries {
@@ -35,7 +35,7 @@ pub fn store(entries: impl IntoIterator<Item = ConfigEntry>) -> Vec<Arc<ConfigEn
     stored
 }
 
-/// Writes an entry if it fits to the others.
+/// Writes an entry if it passes the graph check.
 pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(), String> {
     let entry = Arc::new(entry);
     let after = Proposed { entries: &*stored, kind: entry.kind(), name: entry.name(), entry: Some(entry.clone()) };
@@ -45,10 +45,10 @@ pub fn write(stored: &mut Vec<Arc<ConfigEntry>>, entry: ConfigEntry) -> Result<(
     Ok(())
 }
 
-/// Removes an entry if the others do without it.
+/// Removes an entry if the graph check allows it.
 pub fn remove(stored: &mut Vec<Arc<ConfigEntry>>, kind: Kind, name: &str) -> Result<(), String> {
     rules::check(&Proposed { entries: &*stored, kind, name, entry: None }, rules::Limits::Write)?;
-    assert!(stored.named(kind, name).is_some(), "it was there");
+    assert!(stored.named(kind, name).is_some(), "the entry exists");
     stored.retain(|other| other.kind() != kind || other.name() != name);
     Ok(())
 }

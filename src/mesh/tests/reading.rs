@@ -1,4 +1,4 @@
-//! Bodies as people write them.
+//! Tests for parsing user input.
 
 use super::{entry, tried};
 use crate::entries::{ProxyDefaults, ServiceDefaults, ServiceResolver, ServiceRouter};
@@ -70,7 +70,7 @@ fn values_come_into_their_usual_form() {
 
 #[test]
 fn a_null_inside_free_settings_is_kept_and_harmless() {
-    // this body ends a server of the reference for good
+    // This body permanently crashes a Consul server.
     let entry = entry(json!({"Kind": "proxy-defaults", "Config": {"a": {"c": [null]}}}));
     let config = &ProxyDefaults::of(&entry).unwrap().config;
     assert_eq!(config["a"], json!({"c": [null]}));
@@ -95,7 +95,7 @@ fn what_is_no_entry_is_refused() {
             "1 error occurred:\n\t* invalid config key \"Namespace\", namespaces are a consul enterprise feature\n\n",
         ),
     ] {
-        assert_eq!(ConfigEntry::read(body.clone()).expect_err("refused"), wanted, "{body}");
+        assert_eq!(ConfigEntry::read(body.clone()).expect_err("rejected"), wanted, "{body}");
     }
     assert!(ConfigEntry::read(json!({"Kind": "service-defaults", "Name": []})).is_err());
     assert!(ConfigEntry::read(json!({"Kind": "service-splitter", "Name": "a", "Splits": [{"Weight": "x"}]})).is_err());

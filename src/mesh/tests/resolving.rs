@@ -1,4 +1,4 @@
-//! What entries say about a registration.
+//! Tests for merging central configuration into registrations.
 
 use super::{entry, store};
 use crate::resolve::{merge, question, resolve};
@@ -32,10 +32,10 @@ fn a_registration_is_completed_where_it_is_silent() {
     assert_eq!(merged.proxy.mesh_gateway.mode, "local");
     let upstream = &merged.proxy.upstreams[0];
     let settings: Value = serde_json::to_value(&upstream.config).unwrap();
-    assert_eq!(settings["connect_timeout_ms"], 7, "what the registration says is stronger");
+    assert_eq!(settings["connect_timeout_ms"], 7, "the registration takes precedence");
     assert_eq!(settings["protocol"], "grpc");
     assert_eq!(settings["limits"]["MaxConnections"], 5);
-    assert_eq!(merged.proxy.upstreams.len(), 1, "others are there in transparent mode alone");
+    assert_eq!(merged.proxy.upstreams.len(), 1, "central upstreams are added only in transparent mode");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Entries on the wire.
+//! Tests for the wire encoding of entries.
 
 use super::entry;
 use crate::wire::*;
