@@ -1,6 +1,9 @@
-//! The model of cluster peering: what is kept of another cluster, the secrets between the two, and the token by which they find
-//! each other (`spec/mesh.md` 16). Rows have the field numbers of the reference, whose snapshots hold them. This room knows
-//! nothing of tables, sockets or the agent.
+//! Data model for cluster peering (`spec/mesh.md` 16).
+//!
+//! One cluster generates a [`PeeringToken`], and the other uses it to establish a [`Peering`]. Each
+//! side stores [`PeeringSecrets`] and the peer's [`TrustBundle`]. The stored types use Consul's
+//! protobuf field numbers because they appear in its snapshots. This crate contains no storage or
+//! networking code.
 
 pub mod requests;
 mod token;
@@ -14,31 +17,31 @@ use std::collections::BTreeMap;
 use tribune_types::secret::hidden;
 use tribune_types::{Index, Timestamp};
 
-/// Longest name of a peer: it becomes a label of DNS names.
+/// Maximum length of a peer name, which is used as a DNS label.
 const NAME_LENGTH: usize = 63;
 
-/// How a peering is.
+/// The lifecycle state of a peering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum PeeringState {
-    /// Nothing is said.
+    /// No state is set.
     Undefined = 0,
-    /// There is a token, and the peer has not used it.
+    /// A token has been generated, but the peer has not used it yet.
     Pending = 1,
-    /// The secrets are exchanged, and nothing has been heard since.
+    /// Secrets have been exchanged, but nothing has been received from the peer yet.
     Establishing = 2,
-    /// The clusters tell each other of their services.
+    /// The clusters are replicating services to each other.
     Active = 3,
-    /// They did, and the connection is lost.
+    /// The peering was active and the connection has been lost.
     Failing = 4,
-    /// It is being removed.
+    /// The peering is being deleted.
     Deleting = 5,
-    /// The other cluster has removed it.
+    /// The peer has deleted the peering.
     Terminated = 6,
 }
 
 impl PeeringState {
-    /// The name as the API shows it.
+    /// Returns the name used in the API.
     pub fn name(self) -> &'static str {
         match self {
             PeeringState::Undefined => "UNDEFINED",
@@ -52,7 +55,7 @@ impl PeeringState {
     }
 }
 
-/// Another cluster that this one exchanges services with.
+/// A peering with another cluster.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Peering {
@@ -60,30 +63,30 @@ pub struct Peering {
     #[prost(string, tag = "1")]
     #[serde(rename = "ID")]
     pub id: String,
-    /// Name of the other cluster in this one.
+    /// Local name of the peer.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// When it was marked for removal.
+    /// When the peering was marked for deletion.
     #[prost(message, optional, tag = "4")]
     pub deleted_at: Option<Instant>,
-    /// Metadata of users.
+    /// User-defined metadata.
     #[prost(btree_map = "string, string", tag = "5")]
     pub meta: BTreeMap<String, String>,
-    /// How it is, as far as the log tells: whether a connection is alive is known to the leader alone.
+    /// The state as recorded in Raft. Only the leader knows whether the stream is connected.
     #[prost(enumeration = "PeeringState", tag = "6")]
     pub state: i32,
-    /// Id of the peering in the other cluster, if this one dials.
+    /// ID of the peering in the peer cluster. Set only on the dialer.
     #[prost(string, tag = "7")]
     #[serde(rename = "PeerID")]
     pub peer_id: String,
-    /// Roots of the other cluster, PEM.
+    /// The peer's CA roots, as PEM.
     #[prost(string, repeated, tag = "8")]
     #[serde(rename = "PeerCAPems")]
     pub peer_ca_pems: Vec<String>,
-    /// Name in the certificates of the other cluster's servers.
+    /// TLS server name of the peer's servers.
     #[prost(string, tag = "9")]
     pub peer_server_name: String,
-    /// Where the other cluster's servers are, if this one dials.
+    /// Addresses of the peer's servers. Set only on the dialer.
     #[prost(string, repeated, tag = "10")]
     pub peer_server_addresses: Vec<String>,
     /// Raft index of the insert.
@@ -92,26 +95,26 @@ pub struct Peering {
     /// Raft index of the last change.
     #[prost(uint64, tag = "12")]
     pub modify_index: Index,
-    /// What the other cluster says of itself.
+    /// The peer's partition and datacenter.
     #[prost(message, optional, tag = "17")]
     pub remote: Option<Remote>,
-    /// Addresses that a user gave instead of those of the servers.
+    /// User-supplied addresses that override the server addresses.
     #[prost(string, repeated, tag = "18")]
     pub manual_server_addresses: Vec<String>,
 }
 
 impl Peering {
-    /// This cluster opens the connection: it was given the token.
+    /// Returns true if this cluster is the dialer, that is, the side that was given the token.
     pub fn dials(&self) -> bool {
         !self.peer_server_addresses.is_empty()
     }
 
-    /// It is neither removed here nor by the other cluster.
+    /// Returns true unless either cluster has deleted the peering.
     pub fn is_active(&self) -> bool {
         !matches!(self.state(), PeeringState::Deleting | PeeringState::Terminated)
     }
 
-    /// Where the other cluster is dialed.
+    /// Returns the addresses to dial, preferring the user-supplied ones.
     pub fn addresses(&self) -> &[String] {
         match self.manual_server_addresses.is_empty() {
             true => &self.peer_server_addresses,
@@ -127,7 +130,7 @@ pub struct Instant {
     /// Seconds since 1970.
     #[prost(int64, tag = "1")]
     pub seconds: i64,
-    /// Billionths of a second on top.
+    /// Fraction of the second, in nanoseconds.
     #[prost(int32, tag = "2")]
     pub nanos: i32,
 }
@@ -138,7 +141,7 @@ impl From<Timestamp> for Instant {
     }
 }
 
-/// The secrets of a peering. They are never shown.
+/// The secrets of a peering. They are never displayed.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringSecrets {
@@ -146,15 +149,15 @@ pub struct PeeringSecrets {
     #[prost(string, tag = "1")]
     #[serde(rename = "PeerID")]
     pub peer_id: String,
-    /// What the last token brings, until it is used.
+    /// The establishment secret of the latest token, until it is used.
     #[prost(message, optional, tag = "2")]
     pub establishment: Option<Establishment>,
-    /// What connections bring.
+    /// Secrets that authenticate the peering stream.
     #[prost(message, optional, tag = "3")]
     pub stream: Option<StreamSecrets>,
 }
 
-/// The secret in a token, good for one use.
+/// The single-use secret in a peering token.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize, Debug)]
 #[prost(skip_debug)]
 #[serde(rename_all = "PascalCase", default)]
@@ -166,38 +169,38 @@ pub struct Establishment {
     pub secret_id: String,
 }
 
-/// The secrets of connections.
+/// Secrets that authenticate the peering stream.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize, Debug)]
 #[prost(skip_debug)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StreamSecrets {
-    /// The one in use.
+    /// The secret currently in use.
     #[prost(string, tag = "1")]
     #[serde(rename = "ActiveSecretID")]
     #[debug("{}", hidden(active))]
     pub active: String,
-    /// The one that takes its place as soon as it is used.
+    /// The secret that replaces the active one on first use.
     #[prost(string, tag = "2")]
     #[serde(rename = "PendingSecretID")]
     #[debug("{}", hidden(pending))]
     pub pending: String,
 }
 
-/// The roots by which callers from another cluster are believed.
+/// The CA roots used to verify callers from a peer.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrustBundle {
     /// Trust domain of the other cluster.
     #[prost(string, tag = "1")]
     pub trust_domain: String,
-    /// Name of the other cluster in this one.
+    /// Local name of the peer.
     #[prost(string, tag = "2")]
     pub peer_name: String,
-    /// Its roots, PEM.
+    /// The peer's CA roots, as PEM.
     #[prost(string, repeated, tag = "4")]
     #[serde(rename = "RootPEMs")]
     pub root_pems: Vec<String>,
-    /// Its partition.
+    /// The peer's partition.
     #[prost(string, tag = "5")]
     pub exported_partition: String,
     /// Raft index of the insert.
@@ -208,15 +211,15 @@ pub struct TrustBundle {
     pub modify_index: Index,
 }
 
-/// The name that the servers of a cluster carry for others.
+/// Returns the TLS server name that a cluster's servers present to peers.
 pub fn server_name(datacenter: &str, trust_domain: &str) -> String {
     format!("server.{datacenter}.peering.{trust_domain}")
 }
 
-/// Refuses names that cannot be labels of DNS names.
+/// Validates that a peer name is a lowercase DNS label.
 ///
 /// # Errors
-/// `<name> is not a valid peer name: ...`
+/// Returns `<name> is not a valid peer name: ...` otherwise.
 pub fn check_name(name: &str) -> Result<(), String> {
     let inside = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let ends = [name.bytes().next(), name.bytes().last()];

@@ -1,4 +1,4 @@
-//! What the API asks of the leader, and what the leader gives to the log.
+//! RPC requests, responses and Raft commands for cluster peering.
 
 use super::{Peering, TrustBundle};
 use derive_more::Debug;
@@ -10,10 +10,10 @@ use tribune_types::secret::hidden;
 use tribune_types::validate::is_host_port;
 use tribune_types::{CheckServiceNode, QueryMeta, QueryOptions, Timestamp};
 
-/// Refuses an address that no server can be dialed at.
+/// Validates that a peering server address is a host and port.
 ///
 /// # Errors
-/// `<address> is not a valid peering server address`.
+/// Returns `<address> is not a valid peering server address` otherwise.
 pub fn check_address(address: &str) -> Result<(), String> {
     match is_host_port(address) {
         true => Ok(()),
@@ -21,93 +21,93 @@ pub fn check_address(address: &str) -> Result<(), String> {
     }
 }
 
-/// Makes a token for another cluster.
+/// Request to generate a peering token.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GenerateTokenRequest {
     /// Target datacenter.
     pub datacenter: String,
-    /// Name of the other cluster in this one.
+    /// Local name of the peer.
     pub peer_name: String,
     /// Metadata.
     pub meta: Option<BTreeMap<String, String>>,
-    /// Addresses at which the other cluster finds the servers.
+    /// Addresses at which the peer can reach the servers.
     pub server_external_addresses: Option<Vec<String>>,
-    /// Partition; there is one only.
+    /// Partition. Only the default one exists.
     pub partition: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// The token.
+/// Response to [`GenerateTokenRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GenerateTokenResponse {
-    /// Its text.
+    /// The encoded peering token.
     #[debug("{}", hidden(peering_token))]
     pub peering_token: String,
 }
 
-/// Uses the token of another cluster.
+/// Request to establish a peering with a peer's token.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EstablishRequest {
     /// Target datacenter.
     pub datacenter: String,
-    /// Name of the other cluster in this one.
+    /// Local name of the peer.
     pub peer_name: String,
-    /// The token.
+    /// The encoded peering token.
     #[debug("{}", hidden(peering_token))]
     pub peering_token: String,
     /// Metadata.
     pub meta: Option<BTreeMap<String, String>>,
-    /// Partition; there is one only.
+    /// Partition. Only the default one exists.
     pub partition: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// Removes a peering.
+/// Request to delete a peering.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DeletePeeringRequest {
     /// Target datacenter.
     pub datacenter: String,
-    /// Name of the other cluster in this one.
+    /// Local name of the peer.
     pub name: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
 writes!(GenerateTokenRequest, EstablishRequest, DeletePeeringRequest);
 
-/// Asks for peerings.
+/// Query for one or all peerings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringQuery {
     /// Target datacenter.
     pub datacenter: String,
-    /// Name of the other cluster in this one; empty for all.
+    /// Local name of the peer; empty for all peers.
     pub name: String,
     /// Options.
     #[serde(flatten)]
     pub query: QueryOptions,
 }
 
-/// Asks by which roots callers from other clusters are believed: those of one cluster, or those that a service has to know.
+/// Query for the trust bundle of one peer, or for all bundles that a service needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrustBundleQuery {
     /// Target datacenter.
     pub datacenter: String,
-    /// Name of the other cluster in this one; empty for those that may call a service.
+    /// Local name of the peer; empty for all peers that may call `service`.
     pub name: String,
     /// The service.
     pub service: String,
-    /// `mesh-gateway` if it is one: it has to know all clusters.
+    /// Set to `mesh-gateway` for mesh gateways, which need the bundles of all peers.
     pub kind: String,
     /// Options.
     #[serde(flatten)]
@@ -117,29 +117,29 @@ pub struct TrustBundleQuery {
 reads!(PeeringQuery TrustBundleQuery);
 answers!(IndexedPeerings IndexedTrustBundles);
 
-/// What the leader knows of the connection to another cluster.
+/// The leader's view of a peering stream.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StreamStatus {
-    /// Services that the other cluster lets this one use.
+    /// Services imported from the peer.
     pub imported_services: Vec<String>,
-    /// Services that this one lets the other cluster use.
+    /// Services exported to the peer.
     pub exported_services: Vec<String>,
-    /// When the other cluster last said that it is there.
+    /// When the last heartbeat was received.
     pub last_heartbeat: Option<Timestamp>,
-    /// When anything came.
+    /// When the last message was received.
     pub last_receive: Option<Timestamp>,
-    /// When anything was sent.
+    /// When the last message was sent.
     pub last_send: Option<Timestamp>,
 }
 
-/// A peering as it is now.
+/// A peering with its live status.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringInfo {
-    /// The row; its state is that of this moment.
+    /// The stored peering, with its state updated to the live one.
     pub peering: Arc<Peering>,
-    /// The connection.
+    /// Status of the peering stream.
     pub stream: StreamStatus,
 }
 
@@ -149,75 +149,75 @@ pub struct PeeringInfo {
 pub struct IndexedPeerings {
     /// The peerings.
     pub peerings: Vec<PeeringInfo>,
-    /// About the answer.
+    /// Query metadata.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }
 
-/// Roots of other clusters, by name of the cluster.
+/// Trust bundles, sorted by peer name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IndexedTrustBundles {
-    /// The roots.
+    /// The trust bundles.
     pub bundles: Vec<TrustBundle>,
-    /// About the answer.
+    /// Query metadata.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }
 
-/// What a [`SecretsChange`] does.
+/// The operation of a [`SecretsChange`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SecretsOp {
-    /// A token was made: what an earlier one brings is worth nothing any more.
+    /// A token was generated, which invalidates the previous establishment secret.
     #[default]
     Generate,
-    /// The secret of the token is given for one of connections.
+    /// The establishment secret is exchanged for a stream secret.
     Exchange,
-    /// A connection brought the new secret: the old one is worth nothing any more.
+    /// A stream used the pending secret, which invalidates the old one.
     Promote,
-    /// The secret that the other cluster gave for that of its token.
+    /// The dialer stores the stream secret that it received from the peer.
     Establish,
 }
 
-/// A change of the secrets of a peering.
+/// A change to the secrets of a peering.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SecretsChange {
-    /// What is to be done.
+    /// The operation.
     pub op: SecretsOp,
     /// Id of the peering in this cluster.
     #[serde(rename = "PeerID")]
     pub peer_id: String,
-    /// The secret of a token.
+    /// The establishment secret.
     #[debug("{}", hidden(establishment))]
     pub establishment: String,
-    /// The secret of connections.
+    /// The stream secret.
     #[debug("{}", hidden(stream))]
     pub stream: String,
 }
 
-/// Stores a peering, with secrets if they change, or nothing.
+/// Atomically stores a peering and an optional change to its secrets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringWrite {
-    /// The row.
+    /// The peering.
     pub peering: Peering,
     /// The secrets.
     pub secrets: Option<SecretsChange>,
 }
 
-/// Takes the place of all that was imported of a service.
+/// Replaces all imported instances of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImportRequest {
-    /// Id of the peering in this cluster: what comes late for one that is gone is dropped.
+    /// Local ID of the peering. Late updates for a deleted peering are dropped.
     #[serde(rename = "PeerID")]
     pub peer_id: String,
     /// The service.
     pub service: String,
-    /// Its instances; none if it is not exported any more.
+    /// The instances; empty if the service is no longer exported.
     pub instances: Vec<CheckServiceNode>,
-    /// When the leader gave it to the log.
+    /// When the leader proposed the command.
     pub time: Timestamp,
 }

@@ -1,4 +1,4 @@
-//! The token that one cluster makes and the other one is given.
+//! Encoding and validation of peering tokens.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,57 +8,58 @@ use serde::{Deserialize, Serialize};
 use tribune_types::secret::hidden;
 use tribune_types::validate::is_host_port;
 
-/// Most addresses and certificates in a token.
+/// Maximum number of addresses, and of certificates, in a token.
 const ENTRIES: usize = 64;
 
-/// Longest token.
+/// Maximum length of an encoded token.
 const LENGTH: usize = 256 << 10;
 
-/// What a cluster says of itself.
+/// The partition and datacenter that a peer reports.
 #[derive(Clone, PartialEq, Eq, Hash, Message, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Remote {
-    /// Its partition; empty where there is one only.
+    /// The peer's partition; empty if it has only the default one.
     #[prost(string, tag = "1")]
     pub partition: String,
-    /// Its datacenter.
+    /// The peer's datacenter.
     #[prost(string, tag = "2")]
     pub datacenter: String,
 }
 
-/// What is in a token: base64 of JSON.
+/// The contents of a peering token, which is encoded as base64 JSON.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PeeringToken {
-    /// Roots of the cluster that made it, PEM.
+    /// CA roots of the issuing cluster, as PEM.
     #[serde(rename = "CA")]
     pub ca: Option<Vec<String>>,
-    /// Addresses that its user gave.
+    /// User-supplied server addresses.
     pub manual_server_addresses: Option<Vec<String>>,
-    /// Addresses of its servers.
+    /// Addresses of the issuing cluster's servers.
     pub server_addresses: Option<Vec<String>>,
-    /// Name in the certificates of its servers.
+    /// TLS server name of those servers.
     pub server_name: String,
-    /// Id of the peering there.
+    /// ID of the peering in the issuing cluster.
     #[serde(rename = "PeerID")]
     pub peer_id: String,
     /// Proof that the bearer was given the token.
     #[debug("{}", hidden(establishment_secret))]
     pub establishment_secret: String,
-    /// What the cluster says of itself.
+    /// Partition and datacenter of the issuing cluster.
     pub remote: Remote,
 }
 
 impl PeeringToken {
-    /// The text that users carry.
+    /// Encodes the token as base64 JSON.
     pub fn encode(&self) -> String {
-        STANDARD.encode(serde_json::to_vec(self).expect("texts can be written"))
+        STANDARD.encode(serde_json::to_vec(self).expect("strings always serialize"))
     }
 
-    /// Reads that text.
+    /// Decodes and validates a token.
     ///
     /// # Errors
-    /// What is wrong with it, in the reference's words where it has some.
+    /// Returns an error if the token is malformed, too large or incomplete. The message is Consul's
+    /// where Consul has one.
     pub fn decode(text: &str) -> Result<PeeringToken, String> {
         if text.len() > LENGTH {
             return Err(format!("peering token is longer than {LENGTH} bytes"));
@@ -74,7 +75,7 @@ impl PeeringToken {
         token.check().map(|()| token)
     }
 
-    /// Where the servers are dialed, those that a user gave first.
+    /// Returns the addresses to dial, user-supplied ones first.
     fn addresses(&self) -> impl Iterator<Item = &String> {
         self.manual_server_addresses.iter().chain(&self.server_addresses).flatten()
     }
