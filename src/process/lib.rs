@@ -1,4 +1,7 @@
-//! Child processes of commands, handlers and checks: how they are started, their output, and their end in the words of Go.
+//! Child processes for commands, handlers and checks.
+//!
+//! [`spawn`] starts a child, [`Running`] reads its output, and [`Tail`] retains the end of that
+//! output. Errors and exit statuses are formatted as Go formats them.
 
 mod running;
 mod tail;
@@ -16,22 +19,25 @@ use std::process::ExitStatus;
 use tokio::process::{Child, Command};
 use tribune_types::error::os_text;
 
-/// Shared by whoever starts a child, held alone by whoever writes a program. A child that is forked in between holds the
-/// program open for writing until its own `exec`, and the kernel refuses to run it (`ETXTBSY`).
+/// Read-locked while spawning and write-locked while writing an executable. A child forked during
+/// the write would hold the file open for writing until its own `exec`, and running the file would
+/// fail with `ETXTBSY`.
 static STARTING: RwLock<()> = RwLock::new(());
 
-/// Held while a child is started; it has left our descriptors behind when the start returns.
+/// Returns a guard to hold while spawning. By the time the spawn returns, the child has closed the
+/// inherited descriptors.
 pub fn starting() -> RwLockReadGuard<'static, ()> {
     STARTING.read()
 }
 
-/// What systemd tells a service about itself. A child is another process: it must not speak for us.
+/// systemd's notification variables. Children must not inherit them, or they could send
+/// notifications on the agent's behalf.
 const SERVICE_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
 
-/// Starts a child.
+/// Spawns a child without systemd's notification variables.
 ///
 /// # Errors
-/// See [`start_error`].
+/// Returns an error if the child cannot be started. Format it with [`start_error`].
 pub fn spawn(command: &mut Command) -> io::Result<Child> {
     for variable in SERVICE_VARIABLES {
         command.env_remove(variable);
@@ -40,16 +46,16 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
     command.spawn()
 }
 
-/// Writes a new program that its owner and group may run, at once.
+/// Writes a new file that its owner and group can execute immediately.
 ///
 /// # Errors
-/// The file exists, or cannot be written.
+/// Returns an error if the file exists or cannot be written.
 pub fn write_program(path: &Path, text: &[u8]) -> io::Result<()> {
     let _alone = STARTING.write();
     OpenOptions::new().write(true).create_new(true).mode(0o750).open(path)?.write_all(text)
 }
 
-/// A text as a command of `$SHELL`, `/bin/sh` when it is unset.
+/// Builds a command that runs `script` with `$SHELL`, or with `/bin/sh` if that is unset.
 pub fn script_command(script: &str) -> Command {
     let shell = std::env::var("SHELL").ok().filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into());
     let mut command = Command::new(shell);
@@ -57,7 +63,7 @@ pub fn script_command(script: &str) -> Command {
     command
 }
 
-/// Why a command did not start.
+/// Formats a spawn failure as Go does.
 pub fn start_error(command: &Command, error: &std::io::Error) -> String {
     let program = command.as_std().get_program().to_string_lossy();
     match error.kind() {
@@ -68,7 +74,7 @@ pub fn start_error(command: &Command, error: &std::io::Error) -> String {
     }
 }
 
-/// How a process ended that did not succeed: `exit status 1`, `signal: killed`.
+/// Formats an unsuccessful exit status as Go does: `exit status 1`, `signal: killed`.
 pub fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit status {code}"),

@@ -1,4 +1,5 @@
-//! A child with its output. Its end decides, not that of the pipe: what it leaves in the background may hold that for ever.
+//! Reads a child's output until the child exits. Waiting for EOF is not enough, because a
+//! background process may keep the pipe open forever.
 
 use super::spawn;
 use nix::fcntl::OFlag;
@@ -11,21 +12,22 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep_until};
 
-/// Time that the output gets once the child has ended.
+/// How long to keep reading output after the child has exited.
 const LINGER: Duration = Duration::from_millis(500);
-/// Most that is read in this time, bytes: a pipe holds no more.
+/// Maximum number of bytes to read after exit. A pipe holds no more than this.
 const LEFTOVER: usize = 1 << 20;
 
-/// A child whose output is read, stdout and stderr as one.
+/// A running child with its stdout and stderr merged into one pipe.
 #[derive(Debug)]
 pub struct Running {
-    /// The child. Its `id` is gone once it has been reaped, and with it the right to signal its group.
+    /// The child. Once it is reaped its `id` is `None`, and its process group must no longer be
+    /// signalled.
     pub child: Child,
     output: pipe::Receiver,
     closing: Option<Closing>,
 }
 
-/// What the output may still bring after the end of the child.
+/// Remaining time and byte budget for output after the child has exited.
 #[derive(Debug)]
 struct Closing {
     deadline: Instant,
@@ -36,15 +38,15 @@ impl Running {
     /// Starts a child with a pipe for its output.
     ///
     /// # Errors
-    /// See [`super::start_error`].
+    /// Returns an error if the child cannot be started. Format it with [`super::start_error`].
     pub fn start(command: &mut Command) -> io::Result<Running> {
         Self::with_pipe(command, true)
     }
 
-    /// Starts a child whose stdout alone is read.
+    /// Starts a child and captures only its stdout.
     ///
     /// # Errors
-    /// See [`super::start_error`].
+    /// Returns an error if the child cannot be started. Format it with [`super::start_error`].
     pub fn start_for_stdout(command: &mut Command) -> io::Result<Running> {
         Self::with_pipe(command, false)
     }
@@ -57,15 +59,16 @@ impl Running {
         }
         command.stdout(write);
         let child = spawn(command);
-        // the command would keep our ends of the pipe open
+        // Otherwise `command` would keep the write end of the pipe open.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Running { child: child?, output, closing: None })
     }
 
-    /// The next bytes of the output; 0 when it is over: closed, or its child gone for a moment. Loses nothing when it is dropped.
+    /// Reads output into `buffer`. Returns 0 at EOF, or shortly after the child has exited. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// The pipe cannot be read, or the child not be waited for.
+    /// Returns an error if reading the pipe or waiting for the child fails.
     pub async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let Some(closing) = &mut self.closing else {
@@ -80,7 +83,7 @@ impl Running {
                 continue;
             };
             let room = closing.bytes.min(buffer.len());
-            // what is there already is read however late it is
+            // Buffered output is read even after the deadline.
             return tokio::select! {
                 biased;
                 read = self.output.read(&mut buffer[..room]) => {
@@ -92,10 +95,11 @@ impl Running {
         }
     }
 
-    /// Hands the output on as it comes and returns how the child ended. Can be called again when it was dropped.
+    /// Passes output to `take` as it arrives and returns the exit status. Can be called again after
+    /// cancellation.
     ///
     /// # Errors
-    /// As [`Running::read`].
+    /// Returns an error if reading the pipe or waiting for the child fails.
     pub async fn finish(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<ExitStatus> {
         let mut buffer = [0; 4096];
         loop {
@@ -132,12 +136,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_end_of_the_child_decides_whatever_it_leaves_in_the_background() {
-        // the child's child holds the pipe, in silence or with a flood, until the test ends it
+        // The grandchild holds the pipe open, idle or flooding it, until the test kills it.
         for left in ["sleep 600", "yes"] {
             let script = format!("{left} & echo $!; exit 5");
             let (code, text) = tokio::time::timeout(Duration::from_secs(60), outcome(&script)).await.expect("in time");
             let pid = text.lines().find_map(|line| line.parse().ok()).expect("its id");
-            // who writes has noticed by itself that nobody reads any more
+            // `yes` may already have exited because of the broken pipe.
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             assert_eq!(code, Some(5), "{left}");
         }

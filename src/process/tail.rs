@@ -1,4 +1,4 @@
-//! The end of an output that may be long: only the last bytes are kept.
+//! A bounded buffer that retains the end of a long output.
 
 /// Keeps the last `limit` bytes of what is written to it and counts the rest.
 #[derive(Debug)]
@@ -9,12 +9,13 @@ pub struct Tail {
 }
 
 impl Tail {
-    /// An empty one.
+    /// Creates an empty buffer that retains `limit` bytes.
     pub fn new(limit: usize) -> Tail {
         Tail { limit: limit.max(1), total: 0, bytes: Vec::new() }
     }
 
-    /// Appends; work is constant per byte because the front is dropped in pieces as large as the limit.
+    /// Appends `chunk`. The cost is amortized O(1) per byte, because old data is dropped `limit`
+    /// bytes at a time.
     pub fn write(&mut self, chunk: &[u8]) {
         self.total += chunk.len() as u64;
         let chunk = &chunk[chunk.len().saturating_sub(self.limit)..];
@@ -28,12 +29,12 @@ impl Tail {
         &self.bytes[self.bytes.len().saturating_sub(self.limit)..]
     }
 
-    /// The last bytes as text.
+    /// Returns the retained bytes as a lossy UTF-8 string.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.kept()).into_owned()
     }
 
-    /// The last bytes, with a line in front that says so when there was more.
+    /// Returns the retained output, preceded by a notice if it was truncated.
     pub fn captured(&self) -> String {
         let text = self.text();
         if self.total <= self.limit as u64 {
