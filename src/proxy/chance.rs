@@ -1,32 +1,34 @@
-//! Draws: at random, or spread evenly over time. Both go on from a seed, so that tests can repeat them.
+//! A lock-free seeded generator of pseudorandom and low-discrepancy numbers. The seed makes tests
+//! reproducible.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// 2^64 divided by the golden ratio: its multiples are spread as evenly as can be.
+/// 2^64 divided by the golden ratio. Its multiples form a low-discrepancy sequence.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A source of numbers.
+/// A number generator that can be shared between threads.
 #[derive(Debug)]
 pub struct Chance(AtomicU64);
 
 impl Chance {
-    /// Begins with a seed.
+    /// Creates a generator from a seed.
     pub const fn new(seed: u64) -> Chance {
         Chance(AtomicU64::new(seed))
     }
 
-    /// A number below `end`, which is not 0. Over any few draws each has had its turn as often as others.
+    /// Returns a number below `end`, which must not be 0. Even short runs of results are evenly
+    /// distributed.
     pub fn even(&self, end: u64) -> u64 {
         scale(self.0.fetch_add(STEP, Relaxed), end)
     }
 
-    /// A number below `end`, which is not 0 (SplitMix64).
+    /// Returns a pseudorandom number below `end`, which must not be 0 (SplitMix64).
     pub fn random(&self, end: u64) -> u64 {
         scale(mix(self.0.fetch_add(STEP, Relaxed).wrapping_add(STEP)), end)
     }
 }
 
-/// Scatters the bits of a number.
+/// Mixes the bits of a number with the SplitMix64 finalizer.
 pub fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -34,7 +36,7 @@ pub fn mix(number: u64) -> u64 {
 }
 
 fn scale(number: u64, end: u64) -> u64 {
-    // the product of two numbers of 64 bits has its upper half below either
+    // The upper half of the 128-bit product is less than `end`.
     ((u128::from(number) * u128::from(end)) >> 64) as u64
 }
 

@@ -1,4 +1,5 @@
-//! Where connections and requests go: a service with those that may stand in for it, and who of all instances is next.
+//! Upstream clusters: load balancing, failover between targets, circuit breaking and outlier
+//! ejection.
 
 use crate::chance::{Chance, mix};
 use crate::instance::{Busy, Instance};
@@ -15,53 +16,53 @@ use tribune_mesh::proxy_state::{self as model, Balance, Endpoint};
 use tribune_telemetry::metrics;
 use tribune_types::spiffe::SpiffeId;
 
-/// A cluster that lives as long as its name is there, whatever changes about it.
+/// The runtime state of a cluster. It survives configuration changes as long as its name exists.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Its name.
+    /// Name of the cluster.
     pub name: String,
     /// The name of the proxy.
     proxy: Arc<str>,
     view: ArcSwap<View>,
     chance: Chance,
-    /// Connections now.
+    /// Number of open connections.
     pub connections: AtomicUsize,
-    /// Requests now.
+    /// Number of requests in flight.
     pub requests: AtomicUsize,
-    /// Requests that wait for a connection.
+    /// Number of requests waiting for a connection.
     pub pending: AtomicUsize,
-    /// Tells those that wait when a connection is free.
+    /// Wakes a waiting request when a connection becomes available.
     pub freed: Notify,
 }
 
-/// A cluster between two changes.
+/// An immutable snapshot of a cluster's configuration and instances.
 #[derive(Debug)]
 pub struct View {
-    /// What was told of it.
+    /// Configuration of the cluster.
     pub config: Arc<model::Cluster>,
     tiers: Vec<Arc<Tier>>,
 }
 
-/// One of the targets of a cluster.
+/// One target of a cluster, which forms a failover priority level.
 #[derive(Debug)]
 pub struct Tier {
-    /// What was told of it.
+    /// Configuration of the target.
     pub target: Arc<model::Target>,
-    /// Who must be at the other end; none without TLS.
+    /// Identity that instances must present; `None` without mTLS.
     pub peer: Option<Expected>,
-    /// How programs outside of the mesh are dialled that speak TLS.
+    /// TLS connector for an external service.
     pub exit: Option<Exit>,
     members: Vec<Member>,
-    /// Sum of the weights of those before, and at the end of all: of healthy members.
+    /// Prefix sums of the weights of the healthy members, from 0 to the total.
     sums: Vec<u64>,
 }
 
-/// Who must be at the other end.
+/// The identity that an upstream must present in the mTLS handshake.
 #[derive(Debug)]
 pub struct Expected {
-    /// Server name of the handshake.
+    /// SNI name to send.
     pub sni: ServerName<'static>,
-    /// Who it may be.
+    /// Accepted SPIFFE IDs.
     pub ids: Vec<SpiffeId>,
 }
 
@@ -72,10 +73,10 @@ struct Member {
     healthy: bool,
 }
 
-/// Who was chosen.
+/// The instance selected by the load balancer.
 #[derive(Debug)]
 pub struct Choice {
-    /// The instance, which has more to do until this is dropped.
+    /// The instance. Its load count stays incremented until this is dropped.
     pub busy: Busy,
     /// The target that it belongs to.
     pub tier: Arc<Tier>,
@@ -83,7 +84,7 @@ pub struct Choice {
 
 impl Expected {
     fn of(peer: &model::Peer) -> Expected {
-        // a name that no handshake can carry is left out of it: an address is not sent
+        // If the name is not valid for SNI, send none: rustls omits SNI for IP addresses.
         let unnamed = || ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let sni = ServerName::try_from(peer.sni.clone()).unwrap_or_else(|_| unnamed());
         Expected { sni, ids: peer.ids.iter().filter_map(|id| SpiffeId::parse(id).ok()).collect() }
@@ -91,7 +92,8 @@ impl Expected {
 }
 
 impl Tier {
-    /// Instances that were there before keep what is known of them.
+    /// Builds a tier. Instances carried over from `before` keep their connection pools and failure
+    /// counts.
     fn new(proxy: &str, target: &Arc<model::Target>, before: Option<&Tier>) -> Tier {
         let before = before.filter(|tier| tier.target.peer == target.peer && tier.target.tls == target.tls);
         let known: HashMap<_, _> = before
@@ -106,7 +108,7 @@ impl Tier {
             weight: endpoint.weight.max(1),
             healthy: endpoint.healthy,
         };
-        // the healthy ones first, so that draws are among them
+        // Healthy members come first, so that weighted selection only sees them.
         let (healthy, others): (Vec<_>, Vec<_>) =
             target.endpoints.iter().map(member).partition(|member| member.healthy);
         let mut sums = vec![0];
@@ -121,7 +123,7 @@ impl Tier {
         &self.members[..self.sums.len() - 1]
     }
 
-    /// The healthy member at a place between 0 and the sum of all weights.
+    /// Returns the healthy member that covers an offset between 0 and the total weight.
     fn at(&self, place: u64) -> &Member {
         &self.members[self.sums.partition_point(|sum| *sum <= place) - 1]
     }
@@ -131,7 +133,7 @@ impl Tier {
         (all > 0).then(|| self.at(number(all)))
     }
 
-    /// Who is next among those that are `usable`.
+    /// Selects one of the `usable` members according to the load balancing policy.
     fn choose(
         &self,
         how: &Balance,
@@ -148,7 +150,7 @@ impl Tier {
             }
             (Balance::Random | Balance::Hash(_), _) => self.draw(|end| chance.random(end)),
         };
-        // few are left out: only then all are looked at
+        // Few members are unusable, so scan all of them only if the selected one is.
         drawn.filter(|member| usable(member)).or_else(|| {
             let left: Vec<&Member> = self.healthy().iter().filter(|member| usable(member)).collect();
             let least = left.iter().map(|member| load(member)).min()?;
@@ -157,7 +159,8 @@ impl Tier {
         })
     }
 
-    /// The same member for the same hash, whoever else comes or goes (rendezvous hashing by weight).
+    /// Selects a member by weighted rendezvous hashing, which is stable when other members come and
+    /// go.
     fn hashed(&self, hash: u64, usable: &dyn Fn(&Member) -> bool) -> Option<&Member> {
         let score = |member: &Member| {
             let own = STATE.hash_one(&member.instance.address);
@@ -168,21 +171,21 @@ impl Tier {
     }
 }
 
-/// Every proxy must come to the same choice.
+/// A fixed-key hasher, so that every proxy selects the same instance.
 static STATE: BuildHasherDefault<DefaultHasher> = BuildHasherDefault::new();
 
-/// The hash of something by which an instance is chosen.
+/// Hashes a request attribute for consistent hashing.
 pub fn hash_of(text: &[u8]) -> u64 {
     STATE.hash_one(text)
 }
 
-/// What a member has to do in proportion to its weight, in thousandths.
+/// Returns a member's load relative to its weight, in thousandths.
 fn load(member: &Member) -> u64 {
     (member.instance.active() as u64 + 1) * 1000 / u64::from(member.weight)
 }
 
 impl Cluster {
-    /// A cluster that is new, of the proxy with this name.
+    /// Creates a cluster for the named proxy.
     pub fn new(proxy: &Arc<str>, name: &str, config: &Arc<model::Cluster>, seed: u64) -> Cluster {
         Cluster {
             name: name.to_owned(),
@@ -196,12 +199,12 @@ impl Cluster {
         }
     }
 
-    /// Labels of its metrics.
+    /// Returns the labels for the cluster's metrics.
     pub fn labels(&self) -> [(&str, &str); 2] {
         [("proxy", &*self.proxy), ("upstream", &self.name)]
     }
 
-    /// Takes over what is told of it now.
+    /// Applies a new configuration.
     pub fn update(&self, config: &Arc<model::Cluster>) {
         let before = self.view.load_full();
         if !Arc::ptr_eq(&before.config, config) && before.config != *config {
@@ -209,13 +212,13 @@ impl Cluster {
         }
     }
 
-    /// What holds now.
+    /// Returns the current snapshot.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
 
-    /// Chooses an instance for a connection or request: of the first target that has one which is healthy, does not fail and was not
-    /// `tried` yet. Those that fail get something only when nobody else is left.
+    /// Selects an instance from the first target that has one that is healthy, not ejected and not
+    /// in `tried`. Ejected instances are used only if no others remain.
     pub fn choose(&self, view: &View, hash: Option<u64>, tried: &[Arc<Instance>]) -> Option<Choice> {
         let now = Instant::now();
         let untried = |member: &Member| !tried.iter().any(|tried| Arc::ptr_eq(tried, &member.instance));
@@ -229,7 +232,8 @@ impl Cluster {
         among(&sound).or_else(|| among(&untried))
     }
 
-    /// Notes how an instance did. One that fails again and again is left out for a while, but never too many at once.
+    /// Records a success or failure for outlier detection. An instance that fails repeatedly is
+    /// ejected, up to the maximum ejection percentage.
     pub fn note(&self, view: &View, choice: &Choice, well: bool) {
         let instance = choice.busy.instance();
         if well {
@@ -247,12 +251,13 @@ impl Cluster {
             metrics::counter_labels("proxy.upstream.ejected", 1, &self.labels());
             tracing::warn!(
                 target: "proxy", proxy = %self.proxy, upstream = %self.name, instance = %Shown(&instance.address), seconds = time.as_secs(),
-                "an instance that fails is left out for a while"
+                "ejecting upstream instance after repeated failures"
             );
         }
     }
 
-    /// Closes connections that have waited for a request too long, and those to instances that are gone; reads files that have changed.
+    /// Closes idle connections and those to removed instances, and reloads changed certificate
+    /// files.
     pub fn sweep(&self) {
         for tier in &self.view.load().tiers {
             tier.members.iter().for_each(|member| member.instance.pool.sweep());
@@ -260,14 +265,15 @@ impl Cluster {
         }
     }
 
-    /// One more of what is counted, if the limit permits it.
+    /// Increments a counter and returns a permit, or `None` if the limit is reached.
     pub fn enter(self: &Arc<Cluster>, counter: fn(&Cluster) -> &AtomicUsize, limit: Option<usize>) -> Option<Place> {
         let place = Place(self.clone(), counter);
         (counter(self).fetch_add(1, Relaxed) < limit.unwrap_or(usize::MAX)).then_some(place)
     }
 }
 
-/// One of those that a cluster may have at a time.
+/// A permit for one connection or request under a circuit breaker limit. Dropping it releases the
+/// slot.
 #[derive(Debug)]
 pub struct Place(Arc<Cluster>, fn(&Cluster) -> &AtomicUsize);
 
@@ -291,7 +297,7 @@ impl View {
     }
 }
 
-/// An address as people write it.
+/// Formats an address for logs and errors.
 pub struct Shown<'a>(pub &'a model::Address);
 
 impl std::fmt::Display for Shown<'_> {

@@ -1,4 +1,5 @@
-//! A connection that somebody makes to a listener: who it is, whether it may, and where it goes.
+//! Handles an accepted connection: TLS handshake, authorization, and dispatch to HTTP or TCP
+//! proxying.
 
 use crate::credentials::{Caller, Credentials};
 use crate::dial;
@@ -18,32 +19,32 @@ use tribune_mesh::proxy_state::{Accept, Address, Listener, Protocol};
 use tribune_telemetry::{audit, limits, metrics};
 use tribune_types::spiffe::{SpiffeId, Subject};
 
-/// A connection to a listener.
+/// The context of a connection accepted by a listener.
 #[derive(Clone)]
 pub struct Visit {
-    /// The proxy.
+    /// State shared by the whole proxy.
     pub shared: Arc<Shared>,
     /// Name of the listener.
     pub listener: Arc<str>,
-    /// What holds for it.
+    /// Current policy and phase of the listener.
     pub now: watch::Receiver<Now>,
-    /// From where it comes; none for a unix socket.
+    /// Client address; `None` for a Unix socket.
     pub address: Option<IpAddr>,
-    /// Who it is; none where everybody may come.
+    /// Authenticated identity; `None` on listeners without mTLS.
     pub caller: Option<Arc<Caller>>,
-    /// The same for people.
+    /// Name of the client in logs.
     pub name: Arc<str>,
-    /// Dropped with all that comes of it.
+    /// Keeps shutdown waiting until the connection and all its tasks have ended.
     pub _alive: mpsc::Sender<()>,
 }
 
 impl Visit {
-    /// Who the proxy is on this listener.
+    /// Returns the proxy's credentials for this listener.
     pub fn credentials(&self) -> Option<Arc<Credentials>> {
         self.now.borrow().policy.credentials.clone().or_else(|| self.shared.credentials.load_full())
     }
 
-    /// Labels of metrics about its listener.
+    /// Returns the labels for the listener's metrics.
     fn labels(&self) -> [(&str, &str); 2] {
         [("proxy", &*self.shared.name), ("listener", &*self.listener)]
     }
@@ -69,7 +70,7 @@ pub async fn receive(mut visit: Visit, raw: Raw, places: &Places) {
     if protocol.has_requests() { http::serve(visit, stream).await } else { pass(visit, stream).await }
 }
 
-/// The name of the rule that keeps a caller out now.
+/// Returns the name of the rule that currently denies the caller, if any.
 fn refusal(visit: &Visit, how: for<'a> fn(&'a Gate, &SpiffeId) -> Decision<'a>) -> Option<String> {
     let policy = visit.now.borrow().policy.clone();
     let decision = how(policy.gate.as_ref()?, &visit.caller.as_ref()?.id);
@@ -88,7 +89,7 @@ fn is_same_ip_or_loopback(from: IpAddr, to: IpAddr) -> bool {
     from == to.to_canonical() || from == Ipv4Addr::LOCALHOST || from == Ipv6Addr::LOCALHOST
 }
 
-/// Does what a listener asks for before anything is said.
+/// Performs the access check or TLS handshake that the listener requires.
 async fn open(visit: &mut Visit, mut raw: Raw, places: &Places) -> Result<Stream, String> {
     let policy = visit.now.borrow().policy.clone();
     match &policy.config.accept {
@@ -103,21 +104,22 @@ async fn open(visit: &mut Visit, mut raw: Raw, places: &Places) -> Result<Stream
         Accept::ByName => {
             let name = in_time(&policy.config, places, raw.server_name()).await?;
             let found = visit.shared.redirected.load().by_name.find(&name).cloned().flatten();
-            visit.now = found.ok_or_else(|| format!("nothing has the name {name:?}"))?;
+            visit.now = found.ok_or_else(|| format!("no listener matches SNI {name:?}"))?;
             let policy = visit.now.borrow().policy.clone();
             visit.listener = policy.config.name.as_str().into();
             match &policy.config.accept {
                 Accept::Mesh(_) => shake_hands(visit, raw, policy.config.protocol, places).await,
                 Accept::Plain => Ok(Stream::plain(raw)),
                 Accept::SameHost | Accept::Tls(_) | Accept::ByName => {
-                    Err("a name leads to the mesh, or further on".into())
+                    Err("an SNI listener must use mTLS or pass the connection through".into())
                 }
             }
         }
     }
 }
 
-/// Does a part of a handshake for as long as its listener permits, and unless too many others come.
+/// Runs a handshake step. Fails on timeout, or if the handshake is evicted because too many are
+/// pending.
 async fn in_time<T>(
     config: &Listener,
     places: &Places,
@@ -126,11 +128,11 @@ async fn in_time<T>(
     let (limit, mut turn) = (config.handshake_timeout, places.shake_hands());
     let done = tokio::select! {
         done = timeout(limit, part) => done,
-        () = turn.lost() => return Err("others came, and this was the slowest".into()),
+        () = turn.lost() => return Err("evicted because too many handshakes are pending".into()),
     };
     done.unwrap_or_else(|_| {
         limits::PROXY_HANDSHAKE_TIME.exceeded();
-        Err(format!("not done within {limit:?}"))
+        Err(format!("timed out after {limit:?}"))
     })
 }
 
@@ -146,7 +148,8 @@ async fn shake_hands(visit: &mut Visit, raw: Raw, protocol: Protocol, places: &P
     Ok(stream)
 }
 
-/// Passes on a connection without looking into it. Its other end is dialled at once: in some protocols the server speaks first.
+/// Proxies a TCP connection. The upstream is dialed immediately, because in some protocols the
+/// server sends first.
 async fn pass(mut visit: Visit, mut stream: Stream) {
     let (shared, started) = (visit.shared.clone(), Instant::now());
     let policy = visit.now.borrow().policy.clone();
@@ -155,10 +158,10 @@ async fn pass(mut visit: Visit, mut stream: Stream) {
         let (proxy, listener, from) = (&*visit.shared.name, &*visit.listener, &*visit.name);
         tracing::warn!(target: "proxy", proxy, listener, from, error, "connection closed");
     };
-    let Some(cluster) = cluster else { return failed("the listener leads to no service") };
+    let Some(cluster) = cluster else { return failed("the listener has no upstream") };
     let view = cluster.view();
     let Some(_place) = cluster.enter(|cluster| &cluster.connections, view.config.limits.connections) else {
-        return failed("the service has too many connections");
+        return failed("the upstream connection limit is reached");
     };
     let credentials = shared.credentials.load_full();
     let hash = visit.address.map(|address| crate::cluster::hash_of(address.to_string().as_bytes()));
@@ -186,16 +189,16 @@ async fn pass(mut visit: Visit, mut stream: Stream) {
     }
 }
 
-/// Time for a connection to somebody outside of the mesh.
+/// Timeout for connecting to a passthrough destination.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// Passes on a connection that was redirected here to where it was meant for, which is no business of the mesh.
+/// Forwards a transparently redirected connection to its original destination outside the mesh.
 pub async fn pass_elsewhere(mut visit: Visit, raw: Raw, to: SocketAddr) {
     let address = Address::Tcp(to);
     let opened = timeout(CONNECT, dial::open(&address)).await;
     let Ok(Ok(server)) = opened else {
         let proxy = &*visit.shared.name;
-        return tracing::debug!(target: "proxy", proxy, %to, "nobody answers outside of the mesh");
+        return tracing::debug!(target: "proxy", proxy, %to, "failed to connect to passthrough destination");
     };
     let (mut client, mut server, mut amounts) = (Stream::plain(raw), Stream::plain(server), Amounts::default());
     tokio::select! {
@@ -204,7 +207,7 @@ pub async fn pass_elsewhere(mut visit: Visit, raw: Raw, to: SocketAddr) {
     }
 }
 
-/// Waits until the caller may no longer do what it does, or nobody may.
+/// Waits until a policy change denies the caller or the listener is closed.
 pub async fn until_denied(visit: &mut Visit, how: impl for<'a> Fn(&'a Gate, &SpiffeId) -> Decision<'a>) {
     while visit.now.changed().await.is_ok() {
         let state = visit.now.borrow_and_update().clone();
@@ -220,7 +223,8 @@ pub async fn until_denied(visit: &mut Visit, how: impl for<'a> Fn(&'a Gate, &Spi
     }
 }
 
-/// Says which rule keeps a caller out, and what became of it: `connection refused`.
+/// Records a denial in the metrics, the log and the audit log. `what` is an operation and a status,
+/// such as `connection refused`.
 pub fn denied(visit: &Visit, rule: &str, what: &str) {
     let [proxy, listener] = visit.labels();
     metrics::counter_labels("proxy.denied", 1, &[proxy, listener, ("rule", rule)]);

@@ -1,6 +1,7 @@
-//! The certificate of a proxy, and the TLS that follows from it and from whom the proxy trusts.
+//! The proxy's leaf certificate and the mTLS client and server configurations built from it.
 //!
-//! Sessions are not resumed: a certificate that has ended, or whose root is gone, lets nobody in a second time.
+//! Session resumption is disabled, so an expired certificate or one whose root was removed cannot
+//! be used to reconnect.
 
 use crate::stream::{Raw, Stream};
 use crate::trust::{Trust, id_of};
@@ -20,43 +21,44 @@ use tribune_tls::{pem, text};
 use tribune_types::name;
 use tribune_types::spiffe::{SpiffeId, Subject};
 
-/// What ALPN calls HTTP/1.1.
+/// ALPN identifier of HTTP/1.1.
 pub const HTTP1: &[u8] = b"http/1.1";
 
-/// What ALPN calls HTTP/2.
+/// ALPN identifier of HTTP/2.
 pub const HTTP2: &[u8] = b"h2";
 
 static GENERATIONS: AtomicU64 = AtomicU64::new(1);
 
-/// How connections inside of the mesh are made for as long as an identity holds.
+/// The mTLS configurations for one identity.
 pub struct Credentials {
-    /// What the certificate says of the proxy itself.
+    /// SPIFFE ID in the proxy's certificate.
     pub id: SpiffeId,
-    /// No others have it; never 0.
+    /// Unique number of these credentials; never 0.
     pub generation: u64,
-    /// The certificate.
+    /// The certificate and its key.
     pub shown: tribune_tls::Identity,
-    /// What is said of the TLS between proxies.
+    /// TLS settings from the `mesh` entry.
     pub tls: MeshTls,
-    /// By what is spoken: anything, HTTP/1.1, HTTP/2. Why nobody can connect, where there is no TLS that all may speak.
+    /// Server configurations for TCP, HTTP/1.1 and HTTP/2, or an error if the TLS settings allow no
+    /// connection.
     servers: Result<[Arc<ServerConfig>; 3], String>,
     client: Result<TlsConnector, String>,
 }
 
-/// Whose connection it is.
+/// The authenticated client of an mTLS connection.
 #[derive(Debug)]
 pub struct Caller {
-    /// Who the certificate says it is.
+    /// SPIFFE ID in its certificate.
     pub id: SpiffeId,
     /// SHA-256 of the certificate in hexadecimal.
     pub fingerprint: String,
 }
 
 impl Credentials {
-    /// Makes everything that follows from an identity, and from what is said of TLS.
+    /// Builds the mTLS configurations from an identity and the mesh TLS settings.
     ///
     /// # Errors
-    /// A certificate or key that does not decode, or no root to trust.
+    /// Returns an error if the certificate or key cannot be parsed, or if there is no trusted root.
     pub fn new(identity: &Identity, tls: MeshTls) -> Result<Credentials, String> {
         let own = pem::identity_of(identity.chain.as_bytes(), identity.key.as_bytes())?;
         let id = own.cert.first().map(id_of).ok_or("no certificate")??;
@@ -93,10 +95,11 @@ impl Credentials {
         })
     }
 
-    /// Shakes hands with one who connects, and tells who it is.
+    /// Performs the server side of the mTLS handshake and returns the client's identity.
     ///
     /// # Errors
-    /// A failed handshake; no certificate, or one that nobody vouches for.
+    /// Returns an error if the handshake fails, or if the client's certificate is missing or
+    /// untrusted.
     pub async fn accept(&self, stream: Raw, protocol: Protocol) -> Result<(Stream, Caller), String> {
         let servers = self.servers.as_ref().map_err(String::clone)?;
         let config = match protocol {
@@ -111,11 +114,11 @@ impl Credentials {
         Ok((Stream::tls(stream.into()), caller))
     }
 
-    /// Shakes hands with one who was dialled and must be one of `expected`. HTTP/2 is spoken if it is wanted, else HTTP/1.1, if
-    /// requests are to be sent at all.
+    /// Performs the client side of the mTLS handshake and checks that the server is one of
+    /// `expected`. ALPN offers HTTP/2 or HTTP/1.1 according to `protocol`, and nothing for TCP.
     ///
     /// # Errors
-    /// A failed handshake, or somebody else.
+    /// Returns an error if the handshake fails or the server has another identity.
     pub async fn connect(
         &self,
         stream: Raw,
@@ -133,14 +136,15 @@ impl Credentials {
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).ok_or("tls: no certificate")?;
         let id = id_of(shown)?;
         if !expected.iter().any(|expected| is_same(expected, &id)) {
-            return Err(format!("the other side is {}", id.uri()));
+            return Err(format!("unexpected peer identity {}", id.uri()));
         }
         Ok(Stream::tls(stream.into()))
     }
 }
 
-/// The suites that are named, all for an empty list; but none of those that want keys of another kind than the certificates of the mesh have, with
-/// which every handshake would fail. The cheapest comes first, as with Envoy.
+/// Returns a provider with the named cipher suites, or with all if the list is empty. Named suites
+/// that need another key type than the leaf certificate's are dropped, because every handshake with
+/// them would fail. As in Envoy, the cheapest suite comes first.
 fn usable(suites: &[String], key: &dyn SigningKey) -> Arc<CryptoProvider> {
     let mut provider = provider_with(suites).as_ref().clone();
     provider.cipher_suites.retain(|suite| match suite {
@@ -151,8 +155,9 @@ fn usable(suites: &[String], key: &dyn SigningKey) -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The TLS of one direction, as the `mesh` entry wants it (`spec/mesh.md` 2.9). Versions before 1.2 and the suites that are open to attacks are
-/// never spoken: where nothing else may be, nobody can connect, which is said.
+/// Builds the TLS configuration for one direction from the `mesh` entry (`spec/mesh.md` 2.9).
+/// Versions before 1.2 and insecure cipher suites are never enabled. If that leaves nothing, it
+/// logs and returns an error.
 fn spoken<T>(
     direction: &str,
     bounds: Option<&TlsBounds>,
@@ -162,23 +167,23 @@ fn spoken<T>(
     let unbound = TlsBounds::default();
     let TlsBounds { tls_min_version: oldest, tls_max_version: newest, cipher_suites } = bounds.unwrap_or(&unbound);
     if ["TLSv1_0", "TLSv1_1"].contains(&oldest.as_str()) {
-        tracing::warn!(target: "proxy", direction, oldest, "the mesh entry allows versions of TLS that this proxy does not speak: its oldest is 1.2");
+        tracing::warn!(target: "proxy", direction, oldest, "the mesh entry allows TLS versions that this proxy does not support; its minimum is 1.2");
     }
     let made = versions_between(oldest, newest)
         .map_err(str::to_owned)
         .and_then(|versions| make(usable(cipher_suites, key), versions).map_err(|error| text::error_text(&error, "")));
     made.map_err(|error| {
-        tracing::error!(target: "proxy", direction, error, "no connection can be made with the TLS that the mesh entry wants");
+        tracing::error!(target: "proxy", direction, error, "the TLS settings of the mesh entry allow no connection");
         format!("TLS.{direction} of the mesh entry: {error}")
     })
 }
 
-/// The digest of something, in hexadecimal.
+/// Returns the SHA-256 digest in hexadecimal.
 pub fn sha256(bytes: &[u8]) -> String {
     ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Names of trust domains are those of hosts; those of services have no case either.
+/// Compares SPIFFE IDs, ignoring case in trust domains and service names.
 fn is_same(one: &SpiffeId, other: &SpiffeId) -> bool {
     let same_subject = match (&one.subject, &other.subject) {
         (Subject::Service(one), Subject::Service(other)) => name::is_same(one, other),
@@ -187,7 +192,7 @@ fn is_same(one: &SpiffeId, other: &SpiffeId) -> bool {
     one.host.eq_ignore_ascii_case(&other.host) && one.datacenter == other.datacenter && same_subject
 }
 
-/// Why a handshake failed, for people.
+/// Returns a readable message for a handshake error.
 pub fn said(error: &std::io::Error) -> String {
     text::tls_error(error).map_or_else(|| error.to_string(), |error| text::error_text(error, "this proxy"))
 }
@@ -200,7 +205,7 @@ mod tests {
     #[test]
     fn tls_that_nobody_can_speak_has_a_reason() {
         let identity = Authority::new(DOMAIN).identity("db");
-        // certificates of the mesh have keys of elliptic curves
+        // Mesh certificates have ECDSA keys.
         for (suite, speaks) in
             [("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", true), ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", false)]
         {

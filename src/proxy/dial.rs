@@ -1,4 +1,4 @@
-//! Connecting to an instance: the socket, and TLS with the right one at the other end.
+//! Connects to upstream instances: opens the socket and performs the TLS handshake.
 
 use crate::cluster::{Choice, Cluster, Shown, View};
 use crate::credentials::Credentials;
@@ -13,22 +13,23 @@ use tokio::time::timeout;
 use tribune_mesh::proxy_state::{Address, Protocol};
 use tribune_telemetry::metrics;
 
-/// Instances that are tried for one connection.
+/// Maximum number of instances tried for one connection.
 const ATTEMPTS: usize = 4;
 
 /// A connection to an instance.
 pub struct Connected {
     /// The connection.
     pub stream: Stream,
-    /// Who it is.
+    /// The instance that it is connected to.
     pub choice: Choice,
 }
 
-/// Connects to one of a cluster's instances: to another when one cannot be reached, since nothing was sent yet. `tried` are those
-/// that are not to be asked, and those that were.
+/// Connects to an instance of a cluster. If one is unreachable it tries another, which is safe
+/// because nothing has been sent. Instances in `tried` are skipped, and failed ones are added to
+/// it.
 ///
 /// # Errors
-/// Why there is no connection, for people.
+/// Returns the last connect error, or an error if there is no healthy instance.
 pub async fn connect(
     cluster: &Cluster,
     view: &View,
@@ -53,7 +54,7 @@ pub async fn connect(
 /// Connects to the chosen instance.
 ///
 /// # Errors
-/// Why it cannot be reached; it is noted.
+/// Returns an error if the instance is unreachable. The failure counts toward outlier detection.
 pub async fn reach(
     cluster: &Cluster,
     view: &View,
@@ -75,7 +76,7 @@ pub async fn reach(
         credentials.connect(raw, peer.sni.clone(), &peer.ids, protocol).await
     };
     let limit = view.config.connect_timeout;
-    let made = timeout(limit, connecting).await.unwrap_or_else(|_| Err(format!("no connection within {limit:?}")));
+    let made = timeout(limit, connecting).await.unwrap_or_else(|_| Err(format!("connect timed out after {limit:?}")));
     match made {
         Ok(stream) => {
             metrics::measure_since_labels("proxy.upstream.connect_time", started, &labels);
@@ -85,7 +86,7 @@ pub async fn reach(
             metrics::counter_labels("proxy.upstream.connect_failed", 1, &labels);
             cluster.note(view, choice, false);
             let error = format!("{}: {error}", Shown(address));
-            tracing::debug!(target: "proxy", upstream = %cluster.name, %error, "cannot reach an instance");
+            tracing::debug!(target: "proxy", upstream = %cluster.name, %error, "failed to connect to upstream instance");
             Err(error)
         }
     }
@@ -94,7 +95,7 @@ pub async fn reach(
 /// Opens a connection without TLS.
 ///
 /// # Errors
-/// Those of the system.
+/// Returns the operating system's error.
 pub async fn open(address: &Address) -> io::Result<Raw> {
     let stream = match address {
         Address::Tcp(address) => TcpStream::connect(address).await?,
@@ -105,10 +106,11 @@ pub async fn open(address: &Address) -> io::Result<Raw> {
     Ok(Raw::Tcp(stream, Vec::new()))
 }
 
-/// After so long without a byte the other side is asked whether it is still there, and given up after that long once more.
+/// Idle time before the first TCP keepalive probe. The connection is dropped if probes fail for the
+/// same time again.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// Small messages go out at once, and sides that vanished are noticed. Failures change nothing.
+/// Enables `TCP_NODELAY` and TCP keepalive. Errors are ignored.
 pub fn tune(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let keepalive = TcpKeepalive::new().with_time(SILENCE).with_interval(SILENCE / 6).with_retries(6);

@@ -1,23 +1,24 @@
-//! Files that entries name: whoever writes an entry could name any, also one without an end or one that nobody ever writes to.
+//! Bounded reads of files named in config entries. An entry can name any path, including an endless
+//! device or a FIFO that blocks forever.
 
 use std::fs::File;
 use std::io::Read;
 
-/// Largest file with keys or certificates, bytes.
+/// Maximum size of a key or certificate file.
 const LARGEST_FILE: u64 = 1 << 20;
 
-/// The content of a file that is one, and not too long.
+/// Reads a regular file of limited size.
 ///
 /// # Errors
-/// It is none, it is too long, or it cannot be read.
+/// Returns an error if the path is not a regular file, is too large or cannot be read.
 pub fn read(path: &str) -> Result<Vec<u8>, String> {
     let failed = |error: std::io::Error| format!("{path}: {error}");
     if !std::fs::metadata(path).map_err(failed)?.is_file() {
-        return Err(format!("{path}: it is no file"));
+        return Err(format!("{path}: not a regular file"));
     }
     let mut content = Vec::new();
     File::open(path).and_then(|file| file.take(LARGEST_FILE + 1).read_to_end(&mut content)).map_err(failed)?;
-    if content.len() as u64 > LARGEST_FILE { Err(format!("{path}: it is too long")) } else { Ok(content) }
+    if content.len() as u64 > LARGEST_FILE { Err(format!("{path}: file is too large")) } else { Ok(content) }
 }
 
 #[cfg(test)]
@@ -27,7 +28,7 @@ mod tests {
     #[test]
     fn what_has_no_end_is_no_file() {
         for path in ["/dev/zero", "/dev/ptmx", "/"] {
-            assert!(read(path).expect_err("it is no file").contains("it is no file"), "{path}");
+            assert!(read(path).expect_err("an error").contains("not a regular file"), "{path}");
         }
         let short = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(short.path(), "text").expect("written");

@@ -1,4 +1,5 @@
-//! An instance of a service as this proxy knows it: how much it has to do, how often it failed, its open connections.
+//! The runtime state of an upstream instance: its load, outlier detection state and connection
+//! pool.
 
 use crate::http::pool::Pool;
 use parking_lot::Mutex;
@@ -7,52 +8,53 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tribune_mesh::proxy_state::{Address, Ejection};
 
-/// An instance.
+/// An upstream instance.
 #[derive(Debug)]
 pub struct Instance {
-    /// Where it is.
+    /// Address to connect to.
     pub address: Address,
-    /// Connections to it that wait for the next request.
+    /// Pooled HTTP connections.
     pub pool: Pool,
-    /// Connections and requests that it has now.
+    /// Number of active connections and requests.
     active: AtomicUsize,
     record: Mutex<Record>,
 }
 
-/// What it did lately.
+/// The outlier detection state of an instance.
 #[derive(Debug, Default)]
 struct Record {
     /// Failures since the last success.
     failures: u32,
-    /// How often it was left out, less one for each time that it did well for as long.
+    /// Number of ejections. It decreases by one for each minute that the instance then stays
+    /// healthy.
     ejections: u32,
-    /// Until when it is left out.
+    /// End of the current or last ejection.
     until: Option<Instant>,
 }
 
 impl Instance {
-    /// One that is new.
+    /// Creates an instance without load or failures.
     pub fn new(address: Address) -> Instance {
         Instance { address, pool: Pool::default(), active: AtomicUsize::new(0), record: Mutex::default() }
     }
 
-    /// What it has to do now.
+    /// Returns the number of active connections and requests.
     pub fn active(&self) -> usize {
         self.active.load(Relaxed)
     }
 
-    /// Gives it something to do, until what this returns is dropped.
+    /// Increments the load until the guard is dropped.
     pub fn occupy(self: &Arc<Instance>) -> Busy {
         self.active.fetch_add(1, Relaxed);
         Busy(self.clone())
     }
 
-    /// Whether it is left out because it failed.
+    /// Returns whether the instance is currently ejected.
     pub fn is_ejected(&self, now: Instant) -> bool {
         self.record.lock().until.is_some_and(|until| now < until)
     }
 
-    /// It did what it was to do.
+    /// Records a success.
     pub fn succeeded(&self) {
         let mut record = self.record.lock();
         record.failures = 0;
@@ -64,14 +66,14 @@ impl Instance {
         }
     }
 
-    /// It failed. True if it should be left out now.
+    /// Records a failure and returns whether the instance should be ejected.
     pub fn failed(&self, rule: &Ejection) -> bool {
         let mut record = self.record.lock();
         record.failures = record.failures.saturating_add(1);
         record.failures >= rule.failures.max(1) && record.until.is_none_or(|until| until <= Instant::now())
     }
 
-    /// Leaves it out for a while; longer each time.
+    /// Ejects the instance and returns the duration, which grows with each ejection.
     pub fn eject(&self, rule: &Ejection) -> Duration {
         let mut record = self.record.lock();
         record.ejections = record.ejections.saturating_add(1);
@@ -81,15 +83,15 @@ impl Instance {
     }
 }
 
-/// No instance is left out for longer, unless its rule says so.
+/// Maximum ejection time, unless the base ejection time is longer.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// Something that an instance has to do.
+/// Counts one connection or request toward an instance's load until dropped.
 #[derive(Debug)]
 pub struct Busy(Arc<Instance>);
 
 impl Busy {
-    /// Who does it.
+    /// Returns the instance.
     pub fn instance(&self) -> &Arc<Instance> {
         &self.0
     }

@@ -1,18 +1,21 @@
-//! The proxy of the service mesh: it takes connections of the mesh for an application and makes those that the application wants
-//! (`spec/mesh.md` 11).
+//! The built-in service mesh proxy. It terminates inbound mTLS for an application, enforces its
+//! intentions, and routes its outbound traffic (`spec/mesh.md` 11).
 //!
-//! It knows no catalog and asks nobody. A [`ProxyState`](tribune_mesh::proxy_state::ProxyState) says who it is, where it listens, who
-//! may come in and where everything goes; a new one holds at once, also for connections that are open.
+//! A [`Proxy`] never queries the catalog. It watches a
+//! [`ProxyState`](tribune_mesh::proxy_state::ProxyState), which holds its identity, listeners, RBAC
+//! rules and clusters, and reports a [`Status`]. A new state takes effect immediately, including on
+//! open connections.
 //!
-//! | file | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `proxy`, `policy` | follow what is told, make it ready |
-//! | `listener`, `places`, `connection` | sockets, how many may come, what becomes of each connection |
-//! | `credentials`, `trust`, `tokens`, `reading`, `rules`, `matching` | who somebody is, how his requests are read, whether he may |
-//! | `names`, `outside`, `file` | gateways: what a name leads to, TLS with programs outside of the mesh, files of certificates |
-//! | `cluster`, `instance`, `chance` | who of all instances is next |
-//! | `dial`, `stream`, `tunnel` | connections, and the bytes between two of them |
-//! | `http/` | requests: their heads and bodies, attempts, answers, connections that are kept |
+//! | `proxy`, `policy` | watch the configuration and compile it for each listener |
+//! | `listener`, `connection_limit`, `connection` | sockets, connection limits, connection handling |
+//! | `credentials`, `verifier`, `jwt_authn` | mTLS and JWT authentication |
+//! | `normalize`, `rbac`, `matching` | request normalization and authorization |
+//! | `names`, `external_tls`, `file` | gateways: host and SNI matching, TLS outside the mesh, certificate files |
+//! | `cluster`, `instance`, `rng` | load balancing, circuit breaking, outlier ejection |
+//! | `dial`, `stream`, `tunnel` | upstream connections and TCP proxying |
+//! | `http/` | HTTP proxying: headers, bodies, retries, responses, connection pools |
 
 mod chance;
 mod cluster;

@@ -1,4 +1,4 @@
-//! A socket that is listened to. Its rules and routes may change as often as they like; it stays open.
+//! Listening sockets and their accept loops. A socket stays open when its rules or routes change.
 
 use crate::connection::{Visit, pass_elsewhere, receive};
 use crate::dial::tune;
@@ -20,10 +20,10 @@ use tokio::time::sleep;
 use tribune_mesh::proxy_state::Bind;
 use tribune_telemetry::limits;
 
-/// After a failure the next attempt to listen or to accept comes this much later.
+/// Backoff after a failure to bind or accept.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections at a time where nothing is said about it.
+/// Default limit for concurrent connections.
 const CONNECTIONS: usize = 10_000;
 
 /// An open socket.
@@ -32,30 +32,30 @@ enum Socket {
     Unix(UnixListener),
 }
 
-/// Where a listener was bound; none while it cannot be.
+/// The bound address of a listener. The outer `Option` is `None` until binding succeeds.
 pub type Bound = Option<Option<SocketAddr>>;
 
 /// A listener that runs until this is dropped.
 pub struct Listener {
     now: watch::Sender<Now>,
-    /// Where it listens.
+    /// Address that the listener is bound to.
     pub bound: watch::Receiver<Bound>,
 }
 
-/// Listeners without a socket of their own, by the addresses or names that they stand for.
+/// The listeners that have no socket, indexed by destination IP, SNI name or port.
 #[derive(Default)]
 pub struct Redirected {
     listeners: HashMap<IpAddr, watch::Receiver<Now>>,
-    /// For connections whose TLS handshake asks for a name.
+    /// Listeners selected by SNI.
     pub by_name: Names<Option<watch::Receiver<Now>>>,
-    /// For connections to ports of the machine that come to other listeners.
+    /// Listeners selected by the original destination port of a redirected inbound connection.
     ports: HashMap<u16, watch::Receiver<Now>>,
-    /// Connections to other addresses go on to where they were meant for.
+    /// Whether connections to other addresses are forwarded to their original destination.
     elsewhere: bool,
 }
 
 impl Redirected {
-    /// Those among all listeners of a proxy.
+    /// Indexes the listeners that have no socket.
     pub fn new<'a>(elsewhere: bool, all: impl Iterator<Item = &'a Listener>) -> Redirected {
         let mut found = Redirected { elsewhere, ..Redirected::default() };
         for listener in all {
@@ -72,15 +72,16 @@ impl Redirected {
         found
     }
 
-    /// Who takes a connection that came to the outbound listener, or to another, and was meant for this address.
+    /// Returns the listener for a redirected connection with this original destination.
     fn find(&self, is_outbound: bool, to: SocketAddr) -> Option<&watch::Receiver<Now>> {
         if is_outbound { self.listeners.get(&to.ip()) } else { self.ports.get(&to.port()) }
     }
 }
 
 impl Listener {
-    /// Opens a socket, again and again until it succeeds, and serves its connections. `alive` is
-    /// dropped with the last of them. `is_outbound` says that they were meant for others and redirected here.
+    /// Binds a socket, retrying until it succeeds, and serves its connections. `alive` is dropped
+    /// when the last connection ends. `is_outbound` marks the transparent proxy's outbound
+    /// listener.
     pub fn start(shared: Arc<Shared>, policy: Policy, alive: mpsc::Sender<()>, is_outbound: bool) -> Listener {
         let has_socket = matches!(policy.config.bind, Bind::Tcp(_) | Bind::Unix(..));
         let (now, receiver) = watch::channel(Now { phase: Phase::Open, policy: Arc::new(policy) });
@@ -91,24 +92,24 @@ impl Listener {
         Listener { now, bound }
     }
 
-    /// What holds now.
+    /// Returns the current policy.
     pub fn policy(&self) -> Arc<Policy> {
         self.now.borrow().policy.clone()
     }
 
-    /// Reads files again that have changed.
+    /// Reloads changed certificate files.
     pub fn refresh(&self) {
         if let Some(Ok(front)) = &self.policy().front {
             front.refresh();
         }
     }
 
-    /// Holds from now on, also for connections that are open.
+    /// Replaces the policy, including for open connections.
     pub fn change(&self, policy: Policy) {
         self.now.send_modify(|now| now.policy = Arc::new(policy));
     }
 
-    /// Goes on to the end.
+    /// Advances the listener to a later shutdown phase.
     pub fn end(&self, phase: Phase) {
         self.now.send_if_modified(|now| {
             let changes = now.phase < phase;
@@ -138,7 +139,7 @@ async fn run(
                     Bind::Unix(path, _) => path.display().to_string(),
                     Bind::Redirected(_) | Bind::Names(_) | Bind::Port(_) => String::new(),
                 };
-                tracing::error!(target: "proxy", proxy, listener, address, %error, "cannot listen, and goes on trying");
+                tracing::error!(target: "proxy", proxy, listener, address, %error, "failed to bind listener, retrying");
                 said = true;
             }
             Err(_) => {}
@@ -163,7 +164,7 @@ async fn run(
         let (raw, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                // out of file descriptors, most likely: connections that end give some back
+                // Most likely out of file descriptors. Closing connections will free some.
                 let (proxy, listener) = (&*shared.name, &*config.name);
                 tracing::warn!(target: "proxy", proxy, listener, %error, "accept failed");
                 sleep(PAUSE).await;
@@ -181,7 +182,7 @@ async fn run(
         let meant_for = if is_outbound || !redirected.ports.is_empty() { raw.meant_for() } else { None };
         let found = meant_for.and_then(|to| redirected.find(is_outbound, to));
         if is_outbound && found.is_none() && (meant_for.is_none() || !redirected.elsewhere) {
-            tracing::debug!(target: "proxy", proxy = &*shared.name, from = name, "a connection that was not redirected here");
+            tracing::debug!(target: "proxy", proxy = &*shared.name, from = name, "closing outbound connection without a matching original destination");
             continue;
         }
         let now = found.unwrap_or(&now);
@@ -220,7 +221,7 @@ async fn accept(socket: &Socket) -> io::Result<(Raw, Option<IpAddr>)> {
     }
 }
 
-/// Connections that may wait to be accepted.
+/// Size of the accept queue.
 const BACKLOG: u32 = 1024;
 
 fn bind(place: &Bind) -> io::Result<Socket> {
@@ -239,7 +240,8 @@ fn bind(place: &Bind) -> io::Result<Socket> {
     }
 }
 
-/// Removes a socket. Whoever registers a service says where it is: it could be any file of this user.
+/// Removes a file only if it is a socket. The path comes from a service registration, so it could
+/// name any file of this user.
 fn remove_socket(path: &Path) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => Err(io::ErrorKind::AlreadyExists.into()),
@@ -249,7 +251,7 @@ fn remove_socket(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A socket of a process that is gone makes room; one that answers does not.
+/// Binds a Unix socket. A stale socket file is replaced, but one that accepts connections is not.
 fn bind_unix(path: &Path, mode: u32) -> io::Result<UnixListener> {
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
         return Err(io::ErrorKind::AddrInUse.into());
@@ -266,7 +268,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_old_socket_makes_room_and_no_other_file_does() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let (file, socket) = (folder.path().join("precious"), folder.path().join("socket"));
         std::fs::write(&file, "precious").expect("a file");
         let refused = bind_unix(&file, 0o600).expect_err("there is a file").kind();

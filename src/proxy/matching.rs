@@ -1,4 +1,4 @@
-//! Which requests are meant: by path, headers, parameters and method.
+//! Matches requests by path, headers, query parameters and method, for routes and L7 intentions.
 
 use crate::http::heads::is_same_variable;
 use hyper::header::{HOST, HeaderMap, HeaderName};
@@ -13,7 +13,7 @@ use tribune_mesh::proxy_state::{Action, FieldMatch, PathMatch, Permission, Reque
 /// The ways in which applications interpret a path. Intentions must allow a request under each.
 pub const INTERPRETATIONS: [fn(&str) -> Cow<'_, str>; 3] = [loose, envoy_normalized, decoded];
 
-/// A [`RequestMatch`] that is ready for use.
+/// A compiled [`RequestMatch`].
 #[derive(Debug)]
 pub struct Matcher {
     path: Text,
@@ -26,7 +26,7 @@ pub struct Matcher {
     methods: Vec<Method>,
 }
 
-/// A demand on a text.
+/// A condition on a string.
 #[derive(Clone, Debug)]
 enum Text {
     Any,
@@ -35,7 +35,7 @@ enum Text {
     Suffix(String),
     Contains(String),
     Regex(Box<Regex>),
-    /// One of those above, whose text is in small letters.
+    /// A case-insensitive match. The inner pattern is in lowercase.
     Folded(Box<Text>),
 }
 
@@ -47,18 +47,18 @@ struct Field<N> {
     several: Several,
 }
 
-/// Which of several headers with one name must have the value.
+/// How a condition applies to a repeated header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Several {
-    /// All together, as in one line.
+    /// The values joined with commas must match.
     Joined,
-    /// Any of them, also a part of a line with commas, which may stand for several.
+    /// Any value must match, including an element of a comma-separated line.
     Any,
-    /// Every single one, and all together.
+    /// Every value must match, and so must the joined values.
     Every,
 }
 
-/// Names of pseudo headers that stand for the host.
+/// The pseudo-header that is treated as `Host`.
 const AUTHORITY: &str = ":authority";
 
 impl Text {
@@ -77,7 +77,8 @@ impl Text {
         }
     }
 
-    /// A demand on a path, whose own text is read in the same way.
+    /// Compiles a path condition. `read` is applied to its literal value, as it is to request
+    /// paths.
     fn of_path(path: &PathMatch, ignore_case: bool, read: fn(&str) -> Cow<'_, str>) -> Result<Text, String> {
         Ok(match path {
             PathMatch::Any => Text::Any,
@@ -110,7 +111,7 @@ impl Text {
         }
     }
 
-    /// How many bytes of a path that matches are matched by the text itself, which a rewrite replaces.
+    /// Returns the length of the matched prefix, which a rewrite replaces.
     fn matched(&self) -> Option<usize> {
         match self {
             Text::Any => Some(0),
@@ -127,7 +128,7 @@ impl<N> Field<N> {
         Ok(Field { name, value, invert: field.invert, several: Several::Joined })
     }
 
-    /// What is not there has no value that could be another: only a demand that it be absent is met.
+    /// Evaluates the condition. A missing value matches only an inverted presence condition.
     fn matches(&self, value: Option<Cow<'_, str>>) -> bool {
         match value {
             Some(value) => self.value.matches(&value) != self.invert,
@@ -179,10 +180,10 @@ impl Field<HeaderName> {
 }
 
 impl Matcher {
-    /// Makes ready what a permission is about. A caller gains nothing by sending a header twice.
+    /// Compiles the criteria of a permission, so that a caller gains nothing by repeating a header.
     ///
     /// # Errors
-    /// Those of [`Matcher::new`].
+    /// Returns the errors of [`Matcher::new`].
     pub fn of(permission: &Permission) -> Result<Matcher, String> {
         let mut matcher = Matcher::new(&permission.matches)?;
         let RequestMatch { path, ignore_case, .. } = &permission.matches;
@@ -197,18 +198,18 @@ impl Matcher {
         Ok(matcher)
     }
 
-    /// Makes it ready.
+    /// Compiles match criteria.
     ///
     /// # Errors
-    /// An expression that is none, or a name that no header can have.
+    /// Returns an error if a regular expression, header name or method is invalid.
     pub fn new(wanted: &RequestMatch) -> Result<Matcher, String> {
         let header = |field: &FieldMatch| {
             let name = if field.name.eq_ignore_ascii_case(AUTHORITY) { "host" } else { &field.name };
-            let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("{name:?} is no header"))?;
+            let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("invalid header name {name:?}"))?;
             Field::new(name, field)
         };
         let method = |name: &String| {
-            Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| format!("{name:?} is no method"))
+            Method::from_bytes(name.to_ascii_uppercase().as_bytes()).map_err(|_| format!("invalid method {name:?}"))
         };
         let path = Text::of_path(&wanted.path, wanted.ignore_case, |text| text.into())?;
         let interpreted = |interpret| match &path {
@@ -225,7 +226,7 @@ impl Matcher {
         })
     }
 
-    /// Whether a request is meant.
+    /// Returns whether a request matches.
     pub fn matches(&self, head: &Parts) -> bool {
         let fits = |path: &Text| path.matches(head.uri.path());
         (fits(&self.path) || self.decoded_path.as_ref().is_some_and(fits)) && self.matches_rest(head)
@@ -242,19 +243,19 @@ impl Matcher {
             && self.query.iter().all(|field| field.matches(parameter(&head.uri, &field.name)))
     }
 
-    /// How many bytes of the path a rewrite replaces.
+    /// Returns the number of bytes of the path that a rewrite replaces.
     pub fn matched(&self) -> Option<usize> {
         self.path.matched()
     }
 }
 
-/// The host that a request is for.
+/// Returns the host of a request.
 pub fn host(head: &Parts) -> Option<&str> {
     let named = head.headers.get(HOST).and_then(|host| host.to_str().ok());
     head.uri.authority().map(|authority| authority.as_str()).or(named)
 }
 
-/// The value of a header; several of one name are joined as in one line.
+/// Returns the value of a header. Repeated headers are joined with commas.
 pub fn header<'a>(head: &'a Parts, name: &HeaderName) -> Option<Cow<'a, str>> {
     if *name == HOST {
         return host(head).map(Cow::Borrowed);
@@ -268,7 +269,7 @@ fn joined<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<Cow<'a, str>>
     Some(all.fold(first, |text, next| Cow::Owned(format!("{text},{next}"))))
 }
 
-/// The value of a parameter of the query; of several with one name the first.
+/// Returns the decoded value of the first query parameter with this name.
 pub fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
     let decoded = |text: &'a str| percent_decode_str(text).decode_utf8_lossy();
     uri.query()?.split('&').find_map(|pair| {
@@ -277,8 +278,8 @@ pub fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
     })
 }
 
-/// A path as short as it can be written: `/a/../b`, `/./b`, `/%62` and `/a\..\b` all are `/b`, and applications take them for it.
-/// Rules look at what the application will see (RFC 3986 6.2.2).
+/// Normalizes a path (RFC 3986 6.2.2), so that rules see what the application will see: `/a/../b`,
+/// `/./b`, `/%62` and `/a\..\b` all become `/b`.
 pub fn straight(path: &str) -> Cow<'_, str> {
     let path = plain(path);
     let bytes = path.as_bytes();
@@ -306,8 +307,9 @@ pub fn straight(path: &str) -> Cow<'_, str> {
     Cow::Owned(format!("/{}", kept.join("/")))
 }
 
-/// A path as careless programs read it: several slashes are one, escaped ones count, and what follows a `;` in a segment does not. To some
-/// of them `//admin`, `/%2fadmin` and `/x/..;/admin` all are `/admin`.
+/// Returns the path as lenient applications interpret it: slashes are merged, escaped slashes are
+/// decoded, and `;` parameters are dropped. `//admin`, `/%2fadmin` and `/x/..;/admin` all become
+/// `/admin`.
 pub fn loose(path: &str) -> Cow<'_, str> {
     if !path.contains(['%', ';', '\\']) && !path.contains("//") {
         return Cow::Borrowed(path);
@@ -344,7 +346,7 @@ fn decoded(path: &str) -> Cow<'_, str> {
     Cow::Owned(merged(&percent_decode_str(path).decode_utf8_lossy()))
 }
 
-/// A path with its slashes, also those that lean back, as they are.
+/// Decodes percent-encoded slashes and backslashes.
 pub fn unescaped(path: &str) -> Cow<'_, str> {
     let forms = [("%2F", "/"), ("%2f", "/"), ("%5C", "\\"), ("%5c", "\\")];
     let mut plain = Cow::Borrowed(path);
@@ -356,7 +358,7 @@ pub fn unescaped(path: &str) -> Cow<'_, str> {
     plain
 }
 
-/// A path with one slash where there were several.
+/// Merges consecutive slashes.
 pub fn merged(path: &str) -> String {
     let mut one = String::with_capacity(path.len());
     one.extend(
@@ -367,7 +369,7 @@ pub fn merged(path: &str) -> String {
     one
 }
 
-/// A path in which no letter, digit, `-`, `.`, `_` or `~` is written as a number.
+/// Decodes percent-encoded unreserved characters: letters, digits, `-`, `.`, `_` and `~`.
 fn plain(path: &str) -> Cow<'_, str> {
     let number = |at: usize| {
         let digits = path.get(at + 1..at + 3)?;
@@ -494,6 +496,6 @@ mod tests {
         let path = RequestMatch { path: PathMatch::Regex("(".into()), ..RequestMatch::default() };
         assert!(Matcher::new(&path).is_err());
         let header = RequestMatch { headers: vec![field("a b", ValueMatch::Present)], ..RequestMatch::default() };
-        assert_eq!(Matcher::new(&header).map(drop), Err("\"a b\" is no header".into()));
+        assert_eq!(Matcher::new(&header).map(drop), Err("invalid header name \"a b\"".into()));
     }
 }

@@ -1,15 +1,16 @@
-//! Things that are found by the name of a host, some of which stand for many names.
+//! A map keyed by host name patterns with wildcards, for virtual hosts and SNI routing.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// No host has a longer name (RFC 1035 2.3.4).
+/// Maximum length of a host name (RFC 1035 2.3.4).
 const LONGEST: usize = 253;
 
-/// Stands for all names.
+/// The pattern that matches every name.
 pub const ANY: &str = "*";
 
-/// Things by names in small letters: `*.x` is for all that end in `.x`, `x.*` for all that begin with `x.`, `*` for all.
+/// A map from lowercase host patterns to values. `*.x` matches a suffix, `x.*` a prefix and `*` any
+/// name.
 #[derive(Debug)]
 pub struct Names<T>(HashMap<String, T>);
 
@@ -20,7 +21,7 @@ impl<T> Default for Names<T> {
 }
 
 impl<T> Names<T> {
-    /// What is there for exactly this pattern, which is new if nothing is.
+    /// Returns the value for exactly this pattern, inserting a default if there is none.
     pub fn entry(&mut self, pattern: &str) -> &mut T
     where
         T: Default,
@@ -28,7 +29,8 @@ impl<T> Names<T> {
         self.0.entry(pattern.to_owned()).or_default()
     }
 
-    /// What is for a name: exactly, then by its end, then by its beginning, then for all, and of several the longest.
+    /// Returns the best match for a name: exact, then by suffix, then by prefix, then `*`. Longer
+    /// patterns win.
     pub fn find(&self, name: &str) -> Option<&T> {
         let dots = || name.match_indices('.').map(|(at, _)| at).filter(|_| name.len() <= LONGEST);
         let by_end = || dots().find_map(|at| self.0.get(&format!("*{}", &name[at..])));
@@ -37,7 +39,7 @@ impl<T> Names<T> {
     }
 }
 
-/// The name of a host as it is looked for: in small letters, without a port and without the dot of the root.
+/// Normalizes a host for lookup: lowercase, without a port or trailing dot.
 pub fn bare(host: &str) -> Cow<'_, str> {
     let end = match host.rfind(']') {
         Some(bracket) => bracket + 1,
@@ -76,7 +78,7 @@ mod tests {
             assert_eq!(names.find(name), Some(&pattern), "{name}");
         }
         let long = format!("{}b.c", "a.".repeat(200));
-        assert_eq!(names.find(&long), Some(&"*"), "no host is called so");
+        assert_eq!(names.find(&long), Some(&"*"), "the name is too long for a host");
         assert_eq!(Names::<()>::default().find("a"), None);
     }
 

@@ -1,5 +1,5 @@
-//! TLS with programs outside of the mesh, those that connect and those that are dialled. Certificates may be in files, which are read again
-//! when they change.
+//! TLS with clients and services outside the mesh: termination at gateways, and origination to
+//! external services. Certificate files are reloaded when they change.
 
 use crate::credentials::{Credentials, HTTP1, HTTP2, said, sha256};
 use crate::file;
@@ -18,10 +18,10 @@ use tribune_mesh::proxy_state::{Address, Certificate, ClientTls, KeyPair, Pem, P
 use tribune_tls::settings::{provider_with, versions_between};
 use tribune_tls::{Alpn, Clients, Identity, Roots, pem, text};
 
-/// The certificate of a proxy as it changes.
+/// The proxy's current credentials, which are swapped on rotation.
 pub type Own = Arc<ArcSwapOption<Credentials>>;
 
-/// Whose certificates something is about, for the log.
+/// Identifies the user of a certificate in log messages.
 #[derive(Clone)]
 pub struct Owner {
     proxy: String,
@@ -29,31 +29,31 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// A listener of a proxy, or a service behind it.
+    /// Creates an owner from the names of a proxy and of a listener or target.
     pub fn new(proxy: &str, name: &str) -> Owner {
         Owner { proxy: proxy.to_owned(), name: name.to_owned() }
     }
 }
 
-/// Something that is made of PEM, and anew when a file of it has changed.
+/// A value built from PEM sources and rebuilt when one of their files changes.
 struct Made<T> {
     owner: Owner,
     sources: Vec<Pem>,
     make: fn(&[Vec<u8>]) -> Result<T, String>,
-    /// Digest of all texts.
+    /// Digest of the sources at the last reload.
     seen: Mutex<String>,
     value: ArcSwap<Result<T, String>>,
 }
 
 impl<T> Made<T> {
     fn new(owner: Owner, sources: Vec<Pem>, make: fn(&[Vec<u8>]) -> Result<T, String>) -> Made<T> {
-        let value = ArcSwap::from_pointee(Err("nothing was read yet".to_owned()));
+        let value = ArcSwap::from_pointee(Err("not loaded yet".to_owned()));
         let made = Made { owner, sources, make, seen: Mutex::default(), value };
         made.refresh();
         made
     }
 
-    /// Reads it again. What was good stays until there is something else that is.
+    /// Reloads the sources. If they are invalid, the last valid value stays in use.
     fn refresh(&self) {
         let text = |source: &Pem| match source {
             Pem::Text(text) => Ok(text.clone().into_bytes()),
@@ -69,11 +69,11 @@ impl<T> Made<T> {
             let Owner { proxy, name } = &self.owner;
             let remedy = match self.sources.iter().any(|source| matches!(source, Pem::File(_))) {
                 true => {
-                    "correct the file on this machine, which is read again by itself, or the config entry that names it"
+                    "fix the file on this host, which is reloaded automatically, or the config entry that names it"
                 }
-                false => "correct the config entry that it stands in",
+                false => "fix the config entry that contains it",
             };
-            tracing::error!(target: "proxy", proxy, name, %error, remedy, "a certificate that does not work is left out");
+            tracing::error!(target: "proxy", proxy, name, %error, remedy, "ignoring invalid certificate");
             if self.value.load().is_ok() {
                 return;
             }
@@ -83,7 +83,7 @@ impl<T> Made<T> {
 }
 
 fn pair(texts: &[Vec<u8>]) -> Result<Identity, String> {
-    let [chain, key] = texts else { return Err("a certificate has a key".into()) };
+    let [chain, key] = texts else { return Err("expected a certificate and a key".into()) };
     pem::identity_of(chain, key)
 }
 
@@ -93,7 +93,7 @@ enum Shown {
     Made(Made<Identity>),
 }
 
-/// Chooses among the certificates of a listener.
+/// Selects a listener's certificate by SNI.
 struct Shelf {
     own: Own,
     certificates: Vec<Shown>,
@@ -101,11 +101,11 @@ struct Shelf {
 
 impl fmt::Debug for Shelf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Shelf({})", self.certificates.len())
+        write!(f, "SniResolver({})", self.certificates.len())
     }
 }
 
-/// Whether a certificate is good for a host.
+/// Returns whether a certificate is valid for a host name.
 fn names(identity: &CertifiedKey, name: &ServerName<'_>) -> bool {
     let parsed = identity.cert.first().and_then(|first| ParsedCertificate::try_from(first).ok());
     parsed.is_some_and(|parsed| verify_server_name(&parsed, name).is_ok())
@@ -124,17 +124,17 @@ impl ResolvesServerCert for Shelf {
     }
 }
 
-/// How a listener speaks TLS with everybody.
+/// Terminates TLS for clients outside the mesh.
 pub struct Front {
     shelf: Arc<Shelf>,
     config: Arc<ServerConfig>,
 }
 
 impl Front {
-    /// Makes it ready.
+    /// Builds the TLS server configuration.
     ///
     /// # Errors
-    /// Versions that are not spoken.
+    /// Returns an error if the TLS versions are not supported.
     pub fn new(told: &ServerTls, protocol: Protocol, own: &Own, owner: &Owner) -> Result<Front, String> {
         let shown = |certificate: &Certificate| match certificate {
             Certificate::Own => Some(Shown::Own),
@@ -162,7 +162,7 @@ impl Front {
         Ok(Front { shelf, config: Arc::new(config) })
     }
 
-    /// Reads files again that have changed.
+    /// Reloads changed certificate files.
     pub fn refresh(&self) {
         for shown in &self.shelf.certificates {
             if let Shown::Made(made) = shown {
@@ -171,17 +171,17 @@ impl Front {
         }
     }
 
-    /// Shakes hands with one who connects.
+    /// Performs the server side of the TLS handshake.
     ///
     /// # Errors
-    /// A failed handshake.
+    /// Returns an error if the handshake fails.
     pub async fn accept(&self, stream: Raw) -> Result<Stream, String> {
         let shaken = TlsAcceptor::from(self.config.clone()).accept(stream).await;
         shaken.map(|stream| Stream::tls(stream.into())).map_err(|error| said(&error))
     }
 }
 
-/// How a program outside of the mesh is dialled that speaks TLS.
+/// Originates TLS to a service outside the mesh.
 pub struct Exit {
     name: String,
     clients: Made<Clients>,
@@ -189,32 +189,32 @@ pub struct Exit {
 
 impl fmt::Debug for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Exit({})", self.name)
+        write!(f, "TlsOriginator({})", self.name)
     }
 }
 
 impl Exit {
-    /// Makes it ready.
+    /// Builds the TLS client configuration.
     pub fn new(told: &ClientTls, owner: Owner) -> Exit {
         let own = told.certificate.iter().flat_map(|pair| [&pair.chain, &pair.key]);
         let sources = std::iter::once(&told.authorities).chain(own).cloned().collect();
         let clients = |texts: &[Vec<u8>]| {
-            let (authorities, own) = texts.split_first().ok_or("nobody vouches for it")?;
+            let (authorities, own) = texts.split_first().ok_or("no CA certificate is configured")?;
             let roots = Roots::Given(Arc::new(pem::store(&pem::certificates(authorities)?)));
             Ok(Clients::new(roots, if own.is_empty() { None } else { Some(pair(own)?) }))
         };
         Exit { name: told.name.clone(), clients: Made::new(owner, sources, clients) }
     }
 
-    /// Reads files again that have changed.
+    /// Reloads changed certificate files.
     pub fn refresh(&self) {
         self.clients.refresh();
     }
 
-    /// Shakes hands with a program at this address, whose certificate must have its name.
+    /// Performs the client side of the TLS handshake and verifies the server's name.
     ///
     /// # Errors
-    /// A failed handshake, or files that cannot be used.
+    /// Returns an error if the handshake fails or the certificate files are invalid.
     pub async fn connect(&self, stream: Raw, address: &Address, protocol: Protocol) -> Result<Stream, String> {
         let alpn = match protocol {
             Protocol::Tcp => Alpn::Nothing,
@@ -226,9 +226,9 @@ impl Exit {
             _ if !self.name.is_empty() => ServerName::try_from(self.name.clone()),
             Address::Tcp(address) => Ok(ServerName::IpAddress(address.ip().into())),
             Address::Host(host, _) => ServerName::try_from(host.clone()),
-            Address::Unix(_) => return Err("a socket in the file system has no name: set SNI".into()),
+            Address::Unix(_) => return Err("a Unix socket has no host name to verify: set SNI".into()),
         };
-        let name = name.map_err(|_| "no certificate can have its name: set SNI".to_owned())?;
+        let name = name.map_err(|_| "invalid TLS server name: set SNI".to_owned())?;
         let shown = name.to_str().into_owned();
         let shaken = TlsConnector::from(config).connect(name, stream).await;
         let failed = |error: std::io::Error| {

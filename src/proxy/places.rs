@@ -1,4 +1,5 @@
-//! How many may be there at once: on a listener, of one address, and in the middle of a handshake.
+//! Limits on concurrent connections per listener and per client address, and on pending TLS
+//! handshakes.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -9,10 +10,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::oneshot;
 use tribune_telemetry::limits;
 
-/// Handshakes at a time. Honest ones take milliseconds, so that the oldest of so many is none.
+/// Maximum number of pending handshakes. Legitimate ones take milliseconds, so the oldest of this
+/// many is stalled.
 const HANDSHAKES: usize = 1024;
 
-/// The places of a listener.
+/// Tracks the connections and handshakes of a listener.
 #[derive(Debug, Default)]
 pub struct Places {
     taken: Mutex<Taken>,
@@ -26,7 +28,7 @@ struct Taken {
     by_address: HashMap<IpAddr, usize>,
 }
 
-/// One of the connections that a listener may have.
+/// A permit for one connection. Dropping it releases the slot.
 #[derive(Debug)]
 pub struct Place {
     places: Arc<Places>,
@@ -34,7 +36,7 @@ pub struct Place {
 }
 
 impl Places {
-    /// Takes a place of `most`, of which one address gets half at most.
+    /// Acquires one of `limit` permits. A non-loopback address may hold at most half of them.
     pub fn take(self: &Arc<Places>, address: Option<IpAddr>, most: usize) -> Option<Place> {
         let mut taken = self.taken.lock();
         let own = address.map_or(0, |address| taken.by_address.get(&address).copied().unwrap_or(0));
@@ -46,7 +48,7 @@ impl Places {
         Some(Place { places: self.clone(), address })
     }
 
-    /// Begins a handshake. When there are too many, the oldest one ends.
+    /// Registers a handshake. If too many are pending, the oldest is evicted.
     pub fn shake_hands(&self) -> Turn<'_> {
         let (sender, ended) = oneshot::channel();
         let id = self.next.fetch_add(1, Relaxed);
@@ -74,7 +76,7 @@ impl Drop for Place {
     }
 }
 
-/// A handshake.
+/// A pending handshake.
 pub struct Turn<'a> {
     places: &'a Places,
     id: u64,
@@ -82,7 +84,7 @@ pub struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Ready when others need the place.
+    /// Completes when the handshake is evicted.
     pub async fn lost(&mut self) {
         let _ = (&mut self.ended).await;
     }
@@ -94,12 +96,13 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Lets some lines of a kind through in each second, whatever somebody does to fill the log.
+/// Rate-limits a log message, so that a client cannot flood the log.
 #[derive(Debug, Default)]
 pub struct Throttle(AtomicU64);
 
 impl Throttle {
-    /// Whether one more may be written: the upper bits are the second, the lower ones how many there were.
+    /// Returns whether another line may be logged. The state has the current second in its upper
+    /// bits and the count in its lower 8.
     pub fn pass(&self) -> bool {
         let second = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let next = |state: u64| {
@@ -109,7 +112,7 @@ impl Throttle {
     }
 }
 
-/// Lines of one kind in a second.
+/// Maximum number of lines per second.
 const LINES: u64 = 20;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A listener between two changes: who may come in, and where connections and requests go.
+//! The compiled configuration of a listener: its RBAC rules, TLS settings and routes.
 
 use crate::chance::Chance;
 use crate::cluster::Cluster;
@@ -20,77 +20,77 @@ use tribune_mesh::proxy_state::{self as model, Accept};
 /// Clusters by name.
 pub type Clusters = HashMap<String, Arc<Cluster>>;
 
-/// Whether a listener takes and keeps connections.
+/// The lifecycle phase of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// It does.
+    /// Accepting connections.
     Open,
-    /// Those that are there may finish what they do.
+    /// Not accepting; open connections may finish.
     Draining,
-    /// Nothing goes on.
+    /// All connections are closed.
     Closed,
 }
 
-/// All that holds for the connections of a listener.
+/// The compiled configuration that applies to a listener's connections.
 pub struct Policy {
-    /// What was told of it.
+    /// Source configuration.
     pub config: Arc<model::Listener>,
-    /// Who of the mesh may come in; none where everybody may.
+    /// RBAC rules; `None` on listeners without mTLS.
     pub gate: Option<Gate>,
-    /// How their requests are read.
+    /// Request normalization.
     pub reading: Reading,
-    /// Whose tokens they may need.
+    /// JWT providers that the rules refer to.
     pub tokens: Tokens,
-    /// Who the proxy is there, if that is said of the listener.
+    /// Listener-specific credentials, if any.
     pub credentials: Option<Arc<Credentials>>,
-    /// The TLS for everybody; why there is none.
+    /// TLS termination for clients outside the mesh, or the error that prevents it.
     pub front: Option<Result<Front, String>>,
-    /// Where to.
+    /// Routes in match order.
     pub routes: Vec<Route>,
-    /// Places of routes by the hosts that they are for; none while they are for all.
+    /// Route indexes by host; `None` if no route has hosts.
     by_host: Option<Names<Vec<usize>>>,
-    /// Write a line for each connection and request.
+    /// Whether to log each connection and request.
     pub access_log: bool,
 }
 
-/// What holds for the connections of a listener at this moment.
+/// The current phase and policy of a listener.
 #[derive(Clone)]
 pub struct Now {
-    /// Whether they go on.
+    /// Lifecycle phase.
     pub phase: Phase,
-    /// The rest.
+    /// Current policy.
     pub policy: Arc<Policy>,
 }
 
-/// Where some requests go.
+/// A compiled route.
 pub struct Route {
-    /// What was told of it.
+    /// Source configuration.
     pub config: model::Route,
-    /// Which requests.
+    /// Match criteria.
     pub matcher: Matcher,
-    /// What happens to headers.
+    /// Header modifications.
     pub headers: Headers,
     splits: Vec<Split>,
     chance: Chance,
 }
 
-/// Changes of headers.
+/// Parsed header modifications for a request and its response.
 pub struct Headers {
-    /// Of the request.
+    /// Modifications to request headers.
     pub request: Changes,
-    /// Of the answer.
+    /// Modifications to response headers.
     pub response: Changes,
 }
 
-/// One of the places that share the requests of a route.
+/// A weighted destination of a route.
 pub struct Split {
-    /// Its name, also if there is no such cluster.
+    /// Name of the cluster, which may not exist.
     pub name: String,
-    /// The cluster.
+    /// The cluster, if it exists.
     pub cluster: Option<Arc<Cluster>>,
-    /// What happens to headers.
+    /// Header modifications.
     pub headers: Headers,
-    /// The sum of its weight and those before.
+    /// Cumulative weight of this and all earlier splits.
     until: u64,
 }
 
@@ -117,7 +117,7 @@ impl Route {
         })
     }
 
-    /// Whose turn it is. A part of the weight is a part of the requests, also of few.
+    /// Selects a split. The weights are honored even over a small number of requests.
     pub fn split(&self) -> Option<&Split> {
         match &self.splits[..] {
             [] | [Split { until: 0, .. }] => None,
@@ -131,7 +131,8 @@ impl Route {
 }
 
 impl Policy {
-    /// Makes a listener ready. A route that cannot be understood is left out. `before` is what held until now.
+    /// Compiles a listener's configuration. Invalid routes are logged and skipped. `before` is the
+    /// previous policy.
     pub fn new(
         config: &Arc<model::Listener>,
         before: Option<&Policy>,
@@ -142,7 +143,7 @@ impl Policy {
         let seed = shared.chance.random(u64::MAX);
         let route = |route: &model::Route| {
             let ready = Route::new(route, clusters, seed);
-            ready.inspect_err(|error| tracing::error!(target: "proxy", listener = config.name, %error, "no route")).ok()
+            ready.inspect_err(|error| tracing::error!(target: "proxy", listener = config.name, %error, "skipping invalid route")).ok()
         };
         let reading = reading(config, told);
         let (gate, tokens) = match &config.accept {
@@ -156,7 +157,7 @@ impl Policy {
             _ => None,
         };
         if let Some(Err(error)) = &front {
-            tracing::error!(target: "proxy", listener = config.name, error, "nobody can connect");
+            tracing::error!(target: "proxy", listener = config.name, error, "invalid TLS settings, the listener rejects all connections");
         }
         let routes: Vec<Route> = config.routes.iter().filter_map(route).collect();
         let by_host = routes.iter().any(|route| !route.config.hosts.is_empty()).then(|| by_host(&routes));
@@ -165,7 +166,8 @@ impl Policy {
         Policy { config: config.clone(), gate, reading, tokens, credentials, front, routes, by_host, access_log }
     }
 
-    /// Whether it would be the same again. Clusters stay the same for as long as their name is there.
+    /// Returns whether recompiling would yield the same policy. A cluster keeps its identity as
+    /// long as its name exists.
     pub fn is_still(&self, config: &Arc<model::Listener>, clusters: &Clusters, told: &model::ProxyState) -> bool {
         let same = |split: &Split| match (&split.cluster, clusters.get(&split.name)) {
             (Some(old), Some(new)) => Arc::ptr_eq(old, new),
@@ -178,7 +180,7 @@ impl Policy {
             && self.routes.iter().flat_map(|route| &route.splits).all(same)
     }
 
-    /// The route of a request.
+    /// Returns the route that matches a request.
     pub fn route(&self, head: &Parts) -> Option<&Route> {
         let Some(by_host) = &self.by_host else { return self.routes.iter().find(|route| route.matcher.matches(head)) };
         let places = by_host.find(&bare(matching::host(head).unwrap_or_default()))?;
@@ -186,7 +188,7 @@ impl Policy {
     }
 }
 
-/// Places of routes by the hosts that they are for.
+/// Indexes routes by host.
 fn by_host(routes: &[Route]) -> Names<Vec<usize>> {
     let mut names = Names::<Vec<usize>>::default();
     for (place, route) in routes.iter().enumerate() {
@@ -199,7 +201,8 @@ fn by_host(routes: &[Route]) -> Names<Vec<usize>> {
     names
 }
 
-/// How requests are read: it is said in one place for all services.
+/// Returns the request normalization for a listener. The `mesh` entry configures it for all
+/// services.
 fn reading(config: &model::Listener, told: &model::ProxyState) -> Reading {
     let mesh = told.mesh.as_deref();
     match config.accept {
@@ -209,12 +212,13 @@ fn reading(config: &model::Listener, told: &model::ProxyState) -> Reading {
     }
 }
 
-/// The TLS between the proxies of the mesh.
+/// Returns the TLS settings between proxies.
 pub fn tls(told: &model::ProxyState) -> MeshTls {
     told.mesh.as_ref().and_then(|mesh| mesh.tls.clone()).unwrap_or_default()
 }
 
-/// Who the proxy is on a listener. A certificate that does not work changes nothing.
+/// Returns the listener-specific credentials. If the new certificate is invalid, the previous ones
+/// stay in use.
 fn credentials(
     config: &model::Listener,
     before: Option<&Policy>,
@@ -231,7 +235,7 @@ fn credentials(
     match Credentials::new(identity, tls) {
         Ok(credentials) => Some(Arc::new(credentials)),
         Err(error) => {
-            tracing::error!(target: "proxy", listener = config.name, %error, "a certificate that does not work is left out");
+            tracing::error!(target: "proxy", listener = config.name, %error, "ignoring invalid certificate");
             held
         }
     }

@@ -1,4 +1,5 @@
-//! A proxy: it follows what it is told, opens and closes listeners, and keeps what several of them share.
+//! The proxy's main task: watches the configuration, starts and drains listeners, and owns the
+//! state that they share.
 
 use crate::chance::Chance;
 use crate::cluster::Cluster;
@@ -22,36 +23,36 @@ use tokio::time::{interval, timeout};
 use tribune_mesh::entries::whole::MeshTls;
 use tribune_mesh::proxy_state::{self as model, Accept, Bind, Identity, Protocol, ProxyState};
 
-/// How often connections that nobody uses are looked for.
+/// Interval for closing idle connections and reloading certificate files.
 const SWEEP: Duration = Duration::from_secs(10);
 
-/// How long connections of a listener that is taken away may go on.
+/// Time that the connections of a removed listener get to finish.
 const DRAIN: Duration = Duration::from_secs(60);
 
-/// What all connections of a proxy have in common.
+/// State shared by all connections of a proxy.
 pub struct Shared {
-    /// How logs and metrics call the proxy.
+    /// Name of the proxy in logs and metrics.
     pub name: Arc<str>,
-    /// The certificate in force.
+    /// Current mTLS credentials.
     pub credentials: Own,
-    /// How HTTP is served.
+    /// HTTP server configuration.
     pub http: Builder<TokioExecutor>,
-    /// Where numbers come from.
+    /// Random number generator.
     pub chance: Chance,
-    /// Those whose tokens are believed.
+    /// Trusted JWT providers.
     pub providers: Providers,
-    /// Lines about those who were refused.
+    /// Rate limit for logging denials.
     pub refusals: Throttle,
     /// Listeners that have no socket of their own.
     pub redirected: ArcSwap<Redirected>,
 }
 
-/// How far a proxy is.
+/// The state that a proxy has reached.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// What holds now.
+    /// Configuration in effect.
     pub holds: Arc<ProxyState>,
-    /// Where it listens, by the names of listeners. A unix socket has no address.
+    /// Bound addresses by listener name. A Unix socket has no address.
     pub listening: BTreeMap<String, Option<SocketAddr>>,
 }
 
@@ -63,7 +64,8 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts a proxy that follows `state`. `name` is how logs and metrics call it, `seed` where its draws begin.
+    /// Starts a proxy that watches `state`. `name` appears in logs and metrics, and `seed` seeds
+    /// the load balancers.
     pub fn start(name: &str, state: watch::Receiver<Arc<ProxyState>>, seed: u64) -> Proxy {
         let (stop, phase) = watch::channel(Phase::Open);
         let (published, status) = watch::channel(Status::default());
@@ -87,12 +89,12 @@ impl Proxy {
         Proxy { stop, status, task: tokio::spawn(worker.run(state, phase)) }
     }
 
-    /// How far it is.
+    /// Returns a receiver for status updates.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.clone()
     }
 
-    /// Takes no more connections, gives those that are there some time to finish, and ends.
+    /// Stops accepting connections, lets open ones drain for up to `grace`, and then closes them.
     pub async fn stop(self, grace: Duration) {
         self.stop.send_replace(Phase::Draining);
         let mut task = self.task;
@@ -103,7 +105,7 @@ impl Proxy {
     }
 }
 
-/// The listener to which the system redirects connections.
+/// Builds the transparent proxy's outbound listener.
 fn outbound(told: &model::Outbound) -> Arc<model::Listener> {
     Arc::new(model::Listener {
         name: "outbound".into(),
@@ -117,13 +119,13 @@ fn outbound(told: &model::Outbound) -> Arc<model::Listener> {
     })
 }
 
-/// The one who follows.
+/// The task that applies configuration changes.
 struct Worker {
     shared: Arc<Shared>,
     identity: Option<Arc<Identity>>,
     clusters: Clusters,
     listeners: HashMap<Bind, Listener>,
-    /// Those that were taken away, and until when their connections may go on.
+    /// Removed listeners, each with its drain deadline.
     leaving: Vec<(Instant, Listener)>,
     published: watch::Sender<Status>,
 }
@@ -138,7 +140,7 @@ impl Worker {
         loop {
             tokio::select! {
                 change = state.changed(), if followed => {
-                    // whoever told it is gone: what was told last goes on to hold
+                    // If the sender is gone, the last configuration stays in effect.
                     followed = change.is_ok();
                     holds = state.borrow_and_update().clone();
                     self.apply(&holds, &alive, &changed);
@@ -156,13 +158,14 @@ impl Worker {
         drop(alive);
         self.listeners.values().for_each(|listener| listener.end(Phase::Draining));
         tokio::select! {
-            // nobody sends: it ends with the last connection
+            // Nothing is ever sent: `recv` returns when the last connection drops its sender.
             _ = last.recv() => {}
             _ = phase.wait_for(|phase| *phase == Phase::Closed) => {}
         }
     }
 
-    /// Makes everything as it was told. First come new places to go, then those who lead there, so that no request finds a gap.
+    /// Applies a configuration. Clusters are updated before the listeners that route to them, so no
+    /// request sees a missing cluster.
     fn apply(&mut self, told: &ProxyState, alive: &mpsc::Sender<()>, changed: &mpsc::Sender<()>) {
         self.identify(told.identity.as_ref(), policy::tls(told));
         let seed = || self.shared.chance.random(u64::MAX);
@@ -205,7 +208,7 @@ impl Worker {
         self.shared.redirected.store(Arc::new(Redirected::new(elsewhere, self.listeners.values())));
     }
 
-    /// Takes over a certificate. One that does not work changes nothing.
+    /// Installs a new certificate. If it is invalid, the previous one stays in use.
     fn identify(&mut self, identity: Option<&Arc<Identity>>, tls: MeshTls) {
         if self.identity.as_ref() == identity
             && self.shared.credentials.load().as_ref().is_none_or(|own| own.tls == tls)
@@ -220,7 +223,7 @@ impl Worker {
             }
             Err(error) => {
                 let proxy = &*self.shared.name;
-                tracing::error!(target: "proxy", proxy, %error, "a certificate that does not work is left out");
+                tracing::error!(target: "proxy", proxy, %error, "ignoring invalid certificate");
             }
         }
     }

@@ -1,5 +1,6 @@
-//! How the head of a request is read before rules look at it. For callers of the mesh the `mesh` entry decides (`spec/mesh.md` 2.9), with
-//! the meaning that its words have for Envoy. Rules, routes and the application all see what comes of it.
+//! Request normalization, applied before authorization. For inbound mesh requests the `mesh` entry
+//! configures it, with Envoy's semantics (`spec/mesh.md` 2.9). Rules, routes and the application
+//! all see the normalized request.
 
 use crate::matching::{envoy_normalized, merged, straight, unescaped};
 use hyper::StatusCode;
@@ -9,12 +10,12 @@ use std::borrow::Cow;
 use tribune_mesh::entries::MeshDefaults;
 use tribune_mesh::entries::whole::Normalization;
 
-/// What is made of paths and headers.
+/// The normalization settings for paths and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// Paths are taken as they are written, detours and all.
+    /// Disables path normalization, so dot segments are preserved.
     pub literal: bool,
-    /// The application is not told who calls.
+    /// Omits the `x-forwarded-client-cert` header.
     pub hides_callers: bool,
     /// The listener accepts mesh connections and enforces intentions.
     pub from_mesh: bool,
@@ -23,7 +24,7 @@ pub struct Reading {
     underscores: Underscores,
 }
 
-/// What becomes of slashes that are written as numbers.
+/// The action for percent-encoded slashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Slashes {
     Keep,
@@ -32,7 +33,7 @@ enum Slashes {
     Forward,
 }
 
-/// What becomes of headers with underscores.
+/// The action for headers whose names contain underscores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Underscores {
     Allow,
@@ -40,17 +41,17 @@ enum Underscores {
     Drop,
 }
 
-/// Why a request goes no further.
+/// The reason why a request is rejected or redirected.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Objection {
-    /// The status that says so.
+    /// Response status.
     pub status: StatusCode,
-    /// The same for people.
+    /// Message for the client.
     pub why: &'static str,
 }
 
 impl Reading {
-    /// How requests of callers of the mesh are read.
+    /// Returns the normalization for inbound mesh requests.
     pub fn inwards(mesh: Option<&MeshDefaults>) -> Reading {
         let hides_callers = mesh.is_some_and(MeshDefaults::hides_callers);
         Reading { hides_callers, from_mesh: true, ..Reading::new(mesh.and_then(MeshDefaults::normalization)) }
@@ -61,14 +62,15 @@ impl Reading {
         Reading::new(mesh.and_then(MeshDefaults::normalization))
     }
 
-    /// How requests of applications and of strangers are read, which go on to where the entry holds. A path that is to stay as it was written
-    /// stays so from here on.
+    /// Returns the normalization for requests from local applications and external clients. The
+    /// destination's proxy applies the `mesh` entry, but if that disables path normalization, the
+    /// path is left unchanged here too.
     pub fn outwards(mesh: Option<&MeshDefaults>) -> Reading {
         let literal = Reading::new(mesh.and_then(MeshDefaults::normalization)).literal;
         Reading { literal, ..Reading::new(None) }
     }
 
-    /// What an entry wants; without one detours are taken out of paths.
+    /// Converts the settings of the `mesh` entry. By default, only the path is normalized.
     fn new(told: Option<&Normalization>) -> Reading {
         let word = |of: fn(&Normalization) -> &String| told.map(of).map_or("", String::as_str);
         Reading {
@@ -90,10 +92,11 @@ impl Reading {
         }
     }
 
-    /// Brings a head into the form in which everybody sees it from here on.
+    /// Normalizes a request head in place.
     ///
     /// # Errors
-    /// It is refused. A redirection leads to the path that the head has then.
+    /// Returns the status and message if the request is rejected. For a redirect, the head contains
+    /// the new path.
     pub fn read(self, head: &mut Parts) -> Result<(), Objection> {
         let refuse = |status, why| Err(Objection { status, why });
         let names: Vec<_> = match self.underscores {
@@ -101,7 +104,7 @@ impl Reading {
             _ => head.headers.keys().filter(|name| name.as_str().contains('_')).cloned().collect(),
         };
         if !names.is_empty() && self.underscores == Underscores::Reject {
-            return refuse(StatusCode::BAD_REQUEST, "Headers with underscores are refused");
+            return refuse(StatusCode::BAD_REQUEST, "Headers with underscores are not allowed");
         }
         names.iter().for_each(|name| drop(head.headers.remove(name)));
         let mut path = Cow::Borrowed(head.uri.path());
@@ -110,7 +113,7 @@ impl Reading {
             && let Cow::Owned(plain) = unescaped(&path)
         {
             if self.slashes == Slashes::Reject {
-                return refuse(StatusCode::BAD_REQUEST, "Paths with escaped slashes are refused");
+                return refuse(StatusCode::BAD_REQUEST, "Paths with escaped slashes are not allowed");
             }
             (path, is_unescaped) = (plain.into(), true);
         }
@@ -133,7 +136,7 @@ impl Reading {
             replace(head, path);
         }
         if is_unescaped && self.slashes == Slashes::Redirect {
-            return refuse(StatusCode::TEMPORARY_REDIRECT, "The path is written otherwise");
+            return refuse(StatusCode::TEMPORARY_REDIRECT, "Redirecting to the normalized path");
         }
         Ok(())
     }
@@ -155,7 +158,7 @@ mod tests {
     fn reading(told: Value) -> Reading {
         let entry = json!({ "Kind": "mesh", "HTTP": { "Incoming": { "RequestNormalization": told } } });
         let entry = tribune_mesh::ConfigEntry::read(entry).expect("an entry");
-        let mesh = tribune_mesh::entries::MeshDefaults::of(&entry).expect("one of the mesh");
+        let mesh = tribune_mesh::entries::MeshDefaults::of(&entry).expect("a mesh entry");
         Reading::inwards(Some(mesh))
     }
 
@@ -165,7 +168,7 @@ mod tests {
         let slashes = |action: &str| json!({ "PathWithEscapedSlashesAction": action });
         let merging = |action: &str| json!({ "PathWithEscapedSlashesAction": action, "MergeSlashes": true });
         let insecure = json!({ "InsecureDisablePathNormalization": true });
-        // What the entry says, the path, what comes of it and the path then.
+        // Each case has the settings, the input path, the result and the normalized path.
         let cases = [
             (json!({}), "/a/../b//c%2Fd?x=/../y", Ok(()), "/b//c%2Fd?x=/../y"),
             (json!({ "MergeSlashes": true }), "//a///b%2F/?x=//", Ok(()), "/a/b%2F/?x=//"),

@@ -1,4 +1,5 @@
-//! Who may come in: the intentions of a service, asked for each connection and request (`spec/mesh.md` 8.2, 13.3).
+//! RBAC: evaluates a service's intentions for each connection and request (`spec/mesh.md` 8.2,
+//! 13.3).
 
 use crate::matching::{INTERPRETATIONS, Matcher};
 use crate::tokens::{Meets, Shown};
@@ -9,15 +10,15 @@ use tribune_mesh::proxy_state::{Action, Permission, Rule, Rules, Source, Verdict
 use tribune_types::name;
 use tribune_types::spiffe::{SpiffeId, Subject};
 
-/// How logs and metrics call what holds when no rule is about a caller.
+/// The rule name in logs and metrics when no rule matches the caller.
 const DEFAULT: &str = "default policy";
 
-/// The rules of a listener, ready for use.
+/// The compiled RBAC rules of a listener.
 #[derive(Debug)]
 pub struct Gate {
     rules: Vec<Ready>,
     default: Action,
-    /// Paths are read as they are written and in no other way.
+    /// Checks paths only as written, not under other interpretations.
     literal: bool,
 }
 
@@ -32,11 +33,11 @@ struct Ready {
 enum Says {
     Always(Action),
     Requests(Vec<Allowance>),
-    /// The same for requests with tokens: what all need, and what holds for those that nothing else is about.
+    /// Rules with JWTs: the requirement for all requests, the permissions, and the fallback action.
     Tokens(Option<JwtRequirement>, Vec<Allowance>, Option<Action>),
 }
 
-/// What holds for some requests.
+/// A compiled L7 permission.
 #[derive(Debug)]
 struct Allowance {
     action: Action,
@@ -55,25 +56,25 @@ impl Allowance {
     }
 }
 
-/// What the rules say, and which one it was.
+/// The result of authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision<'a> {
-    /// Whether the caller may.
+    /// Whether the traffic is allowed.
     pub allowed: bool,
-    /// The name of the rule.
+    /// Name of the deciding rule.
     pub rule: &'a str,
-    /// It is refused for want of a good token.
+    /// Whether the request was denied because it has no valid JWT.
     pub lacks_token: bool,
 }
 
-/// What a rule says of a request; none for what holds where no rule says anything.
+/// A rule's action, or `None` for the default, and whether a required JWT is missing.
 type Said = (Option<Action>, bool);
 
 /// An index into [`INTERPRETATIONS`] and the resulting path, or `None` for the path as forwarded.
 type Interpreted<'a> = Option<(usize, &'a str)>;
 
-/// The first allowance that a request fits decides. One that needs a token refuses those without a good one: else a rule that
-/// refuses some tokens could be evaded by showing none.
+/// Applies the first matching permission. One with a JWT requirement denies requests that have no
+/// valid token; otherwise a client could bypass a deny on certain claims by sending no token.
 fn first_that_fits(allowances: &[Allowance], head: &Parts, path: Interpreted<'_>, shown: &Shown) -> Said {
     let fits = |matcher: &Matcher| {
         path.map_or_else(|| matcher.matches(head), |(index, path)| matcher.matches_interpreted(index, path, head))
@@ -93,13 +94,14 @@ fn first_that_fits(allowances: &[Allowance], head: &Parts, path: Interpreted<'_>
 }
 
 impl Gate {
-    /// Makes rules ready; `literal` says that the [`INTERPRETATIONS`] of a path are not checked. One that cannot be understood refuses everything: else it might let in whom it was to keep out.
+    /// Compiles the rules. If `literal` is set, the other [`INTERPRETATIONS`] of a path are not
+    /// checked. An invalid rule fails closed and denies all traffic from its source.
     pub fn new(rules: &Rules, literal: bool) -> Gate {
         let ready = |rule: &Rule| Ready {
             name: rule.name.clone(),
             source: rule.source.clone(),
             says: Says::of(&rule.verdict).unwrap_or_else(|error| {
-                tracing::error!(target: "proxy", rule = %rule.name, %error, "a rule that cannot be read refuses all");
+                tracing::error!(target: "proxy", rule = %rule.name, %error, "invalid rule, denying all traffic from its source");
                 Says::Always(Action::Deny)
             }),
         };
@@ -115,13 +117,14 @@ impl Gate {
             None => ((None, false), DEFAULT),
             Some(rule) => (says(&rule.says), rule.name.as_str()),
         };
-        // only services have intentions: agents and gateways have certificates of the same roots
+        // Only services have intentions. Agents and gateways have certificates from the same CA,
+        // and are denied.
         let is_service = matches!(caller.subject, Subject::Service(_));
         let allowed = is_service && said.unwrap_or(self.default) == Action::Allow;
         Decision { allowed, rule, lacks_token }
     }
 
-    /// Whether a connection may be made in which there are no requests to look at.
+    /// Authorizes a non-HTTP connection.
     pub fn connection(&self, caller: &SpiffeId) -> Decision<'_> {
         self.decide(caller, |says| match says {
             Says::Always(action) => (Some(*action), false),
@@ -129,7 +132,7 @@ impl Gate {
         })
     }
 
-    /// Whether there may be a request that is allowed.
+    /// Authorizes an HTTP connection. It is allowed if at least one request could be.
     pub fn any_request(&self, caller: &SpiffeId) -> Decision<'_> {
         let any = |allowances: &[Allowance]| {
             allowances.iter().any(|allowance| allowance.action == Action::Allow).then_some(Action::Allow)
@@ -172,7 +175,7 @@ impl Gate {
         })
     }
 
-    /// Whether what holds for this caller depends on the request.
+    /// Returns whether the decision for this caller depends on the request.
     pub fn looks_at_requests(&self, caller: &SpiffeId) -> bool {
         self.find(caller).is_some_and(|rule| !matches!(rule.says, Says::Always(_)))
     }
@@ -196,7 +199,7 @@ impl Says {
 }
 
 fn is_meant(source: &Source, caller: &SpiffeId) -> bool {
-    // a certificate for `WEB` is had by who may write `web`
+    // Ignore case: a token that may write `web` can get a certificate for `WEB`.
     let named = |name: &String| matches!(&caller.subject, Subject::Service(service) if name::is_same(service, name));
     source.trust_domain.eq_ignore_ascii_case(&caller.host) && source.service.as_ref().is_none_or(named)
 }
@@ -303,7 +306,8 @@ mod tests {
     #[test]
     fn a_header_that_is_sent_twice_evades_no_rule() {
         use ValueMatch::*;
-        // what is wanted of the header, the opposite or not, what is sent, whether the permission to refuse and that to allow are about it
+        // Each case has the condition, whether it is inverted, the header lines, and whether a deny
+        // and an allow match.
         let cases: [(ValueMatch, bool, &[&str], bool, bool); 14] = [
             (Exact("admin".into()), false, &["admin"], true, true),
             (Exact("admin".into()), false, &["admin", "admin"], true, false),

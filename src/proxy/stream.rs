@@ -1,7 +1,8 @@
-//! Connections of every kind in one type: TCP or a unix socket, plain or with TLS, or what became of an HTTP connection.
+//! One stream type for every kind of connection: TCP or Unix, plaintext or TLS, or an upgraded HTTP
+//! connection.
 //!
-//! A connection that is idle has no buffer: one is lent for as long as bytes wait in it. TLS hands out what it has decrypted where
-//! it lies.
+//! An idle connection has no read buffer. It borrows one from a thread-local pool only while it has
+//! unread bytes. TLS streams expose their decrypted data in place.
 
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -17,10 +18,10 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
 use tribune_tls::text;
 
-/// Length of a buffer that is lent.
+/// Size of a pooled buffer.
 const BUFFER: usize = 32 << 10;
 
-/// Buffers that a thread keeps for the next ones.
+/// Maximum number of buffers pooled per thread.
 const KEPT: usize = 16;
 
 thread_local! {
@@ -39,20 +40,22 @@ fn take_back(buffer: Box<[u8]>) {
     });
 }
 
-/// How much is read at a time of the beginning of a TLS handshake, bytes. All of it can be 64 KiB: rustls refuses longer ones.
+/// Read size for a TLS ClientHello. The whole message may be up to 64 KiB; rustls rejects longer
+/// ones.
 const HELLO: usize = 2 << 10;
 
-/// A socket.
+/// A connected socket.
 #[derive(Debug)]
 pub enum Raw {
-    /// TCP, and what was already read of it.
+    /// A TCP socket and the bytes already read ahead from it.
     Tcp(TcpStream, Vec<u8>),
-    /// In the file system.
+    /// A Unix socket.
     Unix(UnixStream),
 }
 
 impl Raw {
-    /// Where the connection was meant for before the system redirected it; none if it was not.
+    /// Returns the original destination (`SO_ORIGINAL_DST`), or `None` if the connection was not
+    /// redirected.
     pub fn meant_for(&self) -> Option<SocketAddr> {
         let Raw::Tcp(stream, _) = self else { return None };
         let here = stream.local_addr().ok()?;
@@ -61,12 +64,13 @@ impl Raw {
         meant.ok()?.as_socket().filter(|meant| *meant != here)
     }
 
-    /// The name for which the TLS handshake asks that begins here, in small letters; empty for none. All of it is still there to be read.
+    /// Reads the TLS ClientHello and returns its SNI in lowercase, or an empty string if it has
+    /// none. The bytes remain available to later reads.
     ///
     /// # Errors
-    /// It is no such handshake, or ends too soon.
+    /// Returns an error if the stream does not start with a complete ClientHello.
     pub async fn server_name(&mut self) -> Result<String, String> {
-        let Raw::Tcp(stream, ahead) = self else { return Err("a socket in the file system".into()) };
+        let Raw::Tcp(stream, ahead) = self else { return Err("SNI routing is not supported on Unix sockets".into()) };
         let mut hello = Acceptor::default();
         loop {
             let known = ahead.len();
@@ -89,7 +93,7 @@ impl Raw {
     }
 }
 
-/// Calls the same method of whatever stream it is.
+/// Dispatches a call to the stream in any variant.
 macro_rules! each {
     ($stream:expr, $kind:ident($($variant:ident),*), $inner:ident => $call:expr) => {
         match $stream.get_mut() {
@@ -138,7 +142,7 @@ impl AsyncWrite for Raw {
     }
 }
 
-/// A stream with a buffer while there is something in it.
+/// A buffered stream that holds a buffer only while it has unread bytes.
 #[derive(Debug)]
 pub struct Lent<S> {
     inner: S,
@@ -188,29 +192,29 @@ impl<S: AsyncRead + Unpin> Lent<S> {
     }
 }
 
-/// A connection.
+/// A connection, with or without TLS.
 #[derive(Debug)]
 pub enum Stream {
-    /// Without TLS.
+    /// A plaintext connection.
     Plain(Lent<Raw>),
-    /// With TLS.
+    /// A TLS connection.
     Tls(Box<TlsStream<Raw>>),
-    /// What an HTTP connection or stream was turned into.
+    /// An upgraded HTTP connection or stream.
     Upgraded(Lent<TokioIo<Upgraded>>),
 }
 
 impl Stream {
-    /// A connection without TLS.
+    /// Wraps a plaintext socket.
     pub fn plain(raw: Raw) -> Stream {
         Stream::Plain(Lent::new(raw))
     }
 
-    /// A connection with TLS.
+    /// Wraps a TLS stream.
     pub fn tls(stream: TlsStream<Raw>) -> Stream {
         Stream::Tls(Box::new(stream))
     }
 
-    /// An HTTP connection on which something else is spoken from now on.
+    /// Wraps an upgraded HTTP connection.
     pub fn upgraded(stream: Upgraded) -> Stream {
         Stream::Upgraded(Lent::new(TokioIo::new(stream)))
     }
@@ -244,7 +248,7 @@ impl AsyncRead for Stream {
     }
 }
 
-/// The half of a connection to which is written.
+/// Dispatches a call to the writer in any variant.
 macro_rules! writing {
     ($stream:expr, $inner:ident => $call:expr) => {
         match $stream {

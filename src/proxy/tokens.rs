@@ -1,4 +1,5 @@
-//! Tokens that requests show: whose they are, and what they say (`spec/mesh.md` 2.12). Rules ask for them.
+//! JWT authentication for inbound requests. Verified claims are passed to the intention rules
+//! (`spec/mesh.md` 2.12).
 
 use crate::file;
 use crate::http::heads::take_away;
@@ -21,55 +22,56 @@ use tribune_mesh::proxy_state::{Rules, Verdict};
 use tribune_mesh::shape::Nanos;
 use tribune_telemetry::limits;
 
-/// Longest token that is looked at, bytes.
+/// Maximum size of a token.
 const LONGEST: usize = 16 << 10;
 
-/// Most tokens of a request that are looked at for one provider.
+/// Maximum number of tokens in a request that are verified per provider.
 const MOST: usize = 8;
 
-/// What stands before a token, and its parameter, when a provider names no place.
+/// The `Authorization` prefix and the query parameter used when a provider has no locations.
 const USUAL: (&str, &str) = ("Bearer ", "access_token");
 
-/// A provider with its keys.
+/// A JWT provider with its keys.
 pub struct Provider {
     config: Arc<JwtProvider>,
     issuer: Result<Issuer, String>,
 }
 
-/// Providers that some listener asks for: keys that were fetched outlive a change of its rules.
+/// The providers in use by any listener. Sharing them keeps fetched keys across rule changes.
 #[derive(Default)]
 pub struct Providers(Mutex<Vec<Weak<Provider>>>);
 
-/// The providers whose tokens a listener asks for.
+/// Verifies JWTs for the providers that a listener's rules refer to.
 #[derive(Default)]
 pub struct Tokens(Vec<Arc<Provider>>);
 
-/// A token that is good.
+/// A token that passed verification.
 struct Good {
     claims: Map<String, Value>,
-    /// What it says, as it stands there.
+    /// The base64-encoded payload.
     payload: String,
-    /// The header in which it came, if the service must not see it.
+    /// The header that carried the token, if it must not be forwarded.
     taken: Option<HeaderName>,
 }
 
-/// What the tokens of a request come to, for each provider.
+/// The verification result of a request for each provider.
 #[derive(Default)]
 pub struct Shown(Vec<(Arc<Provider>, Result<Good, String>)>);
 
-/// Whether tokens are what a rule asks for.
+/// Whether a request's tokens satisfy a requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Meets {
-    /// They are.
+    /// A valid token has all required claims.
     Yes,
-    /// There is a good one that says something else.
+    /// There is a valid token, but its claims differ.
     Otherwise,
-    /// There is no good one.
+    /// There is no valid token.
     No,
 }
 
 impl Providers {
-    /// Those that rules ask for; their keys are fetched at once if that was not done before.
+    /// Returns an authenticator for the providers that the rules refer to. New providers start
+    /// fetching their keys immediately.
     pub fn of(&self, rules: &Rules) -> Tokens {
         let mut wanted: Vec<&Arc<JwtProvider>> = Vec::new();
         for rule in &rules.rules {
@@ -94,7 +96,8 @@ impl Providers {
     }
 }
 
-/// Whom to believe that he is the server of keys, PEM; empty for whom the machine believes.
+/// Returns the PEM-encoded CAs that verify the JWKS server, or an empty string to use the system
+/// roots.
 fn authorities(keys: &RemoteKeys) -> Result<String, String> {
     let certificates = keys.jwks_cluster.as_ref().and_then(|cluster| cluster.tls_certificates.as_ref());
     let Some(trusted) = certificates.and_then(|certificates| certificates.trusted_ca.as_ref()) else {
@@ -106,10 +109,10 @@ fn authorities(keys: &RemoteKeys) -> Result<String, String> {
         ("", name) => return std::env::var(name).map_err(|error| format!("{name}: {error}")),
         (path, _) => file::read(path)?,
     };
-    String::from_utf8(bytes).map_err(|_| "the certificates of its server are no PEM".to_owned())
+    String::from_utf8(bytes).map_err(|_| "the CA certificates of the JWKS server are not valid PEM".to_owned())
 }
 
-/// A time of an entry; zero for one that is negative.
+/// Converts a duration from a config entry. Negative values become zero.
 fn time(nanos: Nanos) -> Duration {
     Duration::from_nanos(u64::try_from(nanos.0.0).unwrap_or(0))
 }
@@ -131,7 +134,7 @@ fn source(keys: Option<&KeySet>) -> Result<KeySource, String> {
         Some(KeySet { local: Some(local), .. }) => STANDARD
             .decode(&local.jwks)
             .map(KeySource::Text)
-            .map_err(|error| format!("the keys are not in base64: {error}")),
+            .map_err(|error| format!("the JWKS is not valid base64: {error}")),
         Some(KeySet { remote: Some(remote), .. }) => Ok(KeySource::Url {
             url: remote.uri.clone(),
             ca: authorities(remote)?,
@@ -140,7 +143,7 @@ fn source(keys: Option<&KeySet>) -> Result<KeySource, String> {
             fresh: time(remote.cache_duration),
             retries: remote.retry_policy.as_ref().map(retries).unwrap_or_default(),
         }),
-        _ => Err("there are no keys".to_owned()),
+        _ => Err("no JWKS is configured".to_owned()),
     }
 }
 
@@ -159,17 +162,17 @@ impl Provider {
             };
             if let Err(error) = read {
                 let provider = early.config.name.as_str();
-                tracing::error!(target: "proxy", provider, %error, "tokens are refused for want of keys");
+                tracing::error!(target: "proxy", provider, %error, "failed to load JWKS, rejecting the provider's tokens");
             }
         });
         provider
     }
 
-    /// The texts of a request that may be tokens, and the header that the service must not see of each.
+    /// Extracts the candidate tokens of a request, each with the header to strip before forwarding.
     fn candidates(&self, head: &Parts) -> Vec<(String, Option<HeaderName>)> {
         let header = |name: &HeaderName, prefix: &str| {
             let mut all = head.headers.get_all(name).iter();
-            // of two the service might take the one that nobody has looked at
+            // Ignore a repeated header: the service might use the value that was not verified.
             let value = all.next().filter(|_| all.next().is_none())?.to_str().ok()?;
             let start = value.get(..prefix.len()).filter(|start| start.eq_ignore_ascii_case(prefix))?;
             Some(value[start.len()..].trim().to_owned())
@@ -196,14 +199,14 @@ impl Provider {
         self.config.locations.iter().filter_map(place).take(MOST).collect()
     }
 
-    /// The first good token of a request.
+    /// Returns the first valid token of a request.
     async fn look(&self, head: &Parts) -> Result<Good, String> {
-        let issuer = self.issuer.as_ref().map_err(|_| "there are no keys to check it with".to_owned())?;
-        let mut why = "there is none".to_owned();
+        let issuer = self.issuer.as_ref().map_err(|_| "no keys are available to verify it".to_owned())?;
+        let mut why = "the request has no token".to_owned();
         for (token, taken) in self.candidates(head) {
             if token.len() > LONGEST {
                 limits::PROXY_HEADERS.exceeded();
-                why = format!("it is longer than {LONGEST} bytes");
+                why = format!("the token is longer than {LONGEST} bytes");
                 continue;
             }
             match issuer.claims(&token).await {
@@ -219,12 +222,12 @@ impl Provider {
 }
 
 impl Tokens {
-    /// Whether any are asked for.
+    /// Returns whether no provider is configured.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Looks at the tokens of a request.
+    /// Verifies the tokens of a request against every provider.
     pub async fn look(&self, head: &Parts) -> Shown {
         let mut shown = Vec::with_capacity(self.0.len());
         for provider in &self.0 {
@@ -234,7 +237,7 @@ impl Tokens {
     }
 }
 
-/// A token says what is asked for: a text, or a list with it.
+/// Returns whether a claim has the required value, or is a list that contains it.
 fn says(claims: &Map<String, Value>, claim: &Claim) -> bool {
     let Some((first, rest)) = claim.path.split_first() else { return false };
     let found = rest.iter().try_fold(claims.get(first), |value, name| Some(value?.get(name)));
@@ -247,7 +250,7 @@ fn says(claims: &Map<String, Value>, claim: &Claim) -> bool {
 }
 
 impl Shown {
-    /// Whether there is a good token of one of the providers that says all that is asked for.
+    /// Checks whether a valid token from one of the providers has all required claims.
     pub fn meets(&self, wanted: &JwtRequirement) -> Meets {
         let mut best = if wanted.providers.is_empty() { Meets::Yes } else { Meets::No };
         for source in &wanted.providers {
@@ -261,9 +264,9 @@ impl Shown {
         best
     }
 
-    /// Why there is no good token.
+    /// Returns the reason why there is no valid token.
     pub fn why(&self) -> &str {
-        self.0.iter().find_map(|(_, shown)| shown.as_ref().err()).map_or("there is none", String::as_str)
+        self.0.iter().find_map(|(_, shown)| shown.as_ref().err()).map_or("the request has no token", String::as_str)
     }
 
     /// Returns `head` with the headers that the application receives after [`Shown::apply`].
@@ -275,8 +278,8 @@ impl Shown {
         head
     }
 
-    /// Takes away the tokens that the service must not see, and tells it what they say where that is wanted. What a caller writes
-    /// there itself never arrives.
+    /// Removes the tokens that must not be forwarded and sets the configured payload headers.
+    /// Client-supplied values of those headers are always removed.
     pub fn apply(&self, headers: &mut HeaderMap) {
         let taken: BTreeSet<&str> =
             self.0.iter().filter_map(|(_, good)| good.as_ref().ok()?.taken.as_ref()).map(HeaderName::as_str).collect();

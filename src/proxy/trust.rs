@@ -1,4 +1,5 @@
-//! Whom a proxy believes: the roots of each trust domain about those who have its name, and about nobody else.
+//! mTLS certificate verification. A peer's chain is checked only against the roots of the trust
+//! domain in its SPIFFE ID.
 
 use parking_lot::RwLock;
 use ring::digest;
@@ -17,15 +18,15 @@ use tribune_tls::x509::{Parsed, peer_uri};
 use tribune_tls::{pem, provider};
 use tribune_types::spiffe::SpiffeId;
 
-/// The one identity of a certificate.
+/// Returns the SPIFFE ID of a certificate.
 ///
 /// # Errors
-/// It has none, or several.
+/// Returns an error unless the certificate has exactly one valid ID.
 pub fn id_of(certificate: &CertificateDer<'_>) -> Result<SpiffeId, String> {
     SpiffeId::parse(&peer_uri(certificate).map_err(|error| error.to_string())?)
 }
 
-/// Roots by trust domain.
+/// A client and server certificate verifier with separate roots for each trust domain.
 #[derive(Debug)]
 pub struct Trust {
     domains: BTreeMap<String, Domain>,
@@ -38,14 +39,14 @@ struct Domain {
     callers: Arc<dyn ClientCertVerifier>,
 }
 
-/// What a certificate is shown for.
+/// The role in which a peer presents its certificate.
 #[derive(Clone, Copy)]
 enum Side {
     Caller,
     Called,
 }
 
-/// The cache key of a presented chain.
+/// Returns the cache key of a presented chain.
 fn digest_of<'a>(side: Side, chain: impl Iterator<Item = &'a [u8]>) -> [u8; 32] {
     let mut digest = digest::Context::new(&digest::SHA256);
     digest.update(&[side as u8]);
@@ -58,16 +59,18 @@ fn digest_of<'a>(side: Side, chain: impl Iterator<Item = &'a [u8]>) -> [u8; 32] 
     bytes
 }
 
-/// When a certificate expires, in seconds since 1970; 0 if it cannot be parsed, so that it is verified every time.
+/// Returns a certificate's expiry in Unix seconds, or 0 if it cannot be parsed, so that it is
+/// verified every time.
 fn expiry_of(certificate: &[u8]) -> u64 {
     Parsed::of(certificate).map_or(0, |parsed| u64::try_from(parsed.not_after).unwrap_or(0))
 }
 
-/// Most certificates that are known at a time.
+/// Maximum number of cached chains.
 const KNOWN: usize = 4096;
 
-/// Certificates that the roots have vouched for, so that the signatures on them are checked once and not for each connection. Other roots begin
-/// without any. That the other side has the key of its certificate is checked each time.
+/// A cache of verified chains, so that their signatures are checked once instead of on every
+/// connection. New roots start with an empty cache. Possession of the private key is still checked
+/// in every handshake.
 #[derive(Debug, Default)]
 struct Known(RwLock<HashMap<[u8; 32], u64>>);
 
@@ -85,7 +88,7 @@ impl Known {
     }
 }
 
-/// Why a certificate is not accepted although it may be in order.
+/// The reason why a possibly well-formed certificate is not trusted.
 #[derive(Debug)]
 struct Stranger(String);
 
@@ -102,10 +105,10 @@ fn stranger(reason: String) -> Error {
 }
 
 impl Trust {
-    /// Those that are given as PEM.
+    /// Builds a verifier from PEM-encoded roots by trust domain.
     ///
     /// # Errors
-    /// There are none, or none can be read.
+    /// Returns an error if there are no roots, or if a domain has none that can be parsed.
     pub fn new(roots: &BTreeMap<String, Vec<String>>) -> Result<Trust, String> {
         let mut domains = BTreeMap::new();
         for (name, texts) in roots {
@@ -117,14 +120,14 @@ impl Trust {
         if domains.is_empty() { Err("no roots".into()) } else { Ok(Trust { domains, known: Known::default() }) }
     }
 
-    /// Who may vouch for a certificate: the roots of the domain that it names, and no others.
+    /// Returns the roots of the trust domain in a certificate's SPIFFE ID.
     fn domain_of(&self, certificate: &CertificateDer<'_>) -> Result<&Domain, Error> {
         let id = id_of(certificate).map_err(stranger)?;
         let domain = self.domains.get(&id.host.to_ascii_lowercase());
-        domain.ok_or_else(|| stranger(format!("{} is of a trust domain that is not trusted", id.uri())))
+        domain.ok_or_else(|| stranger(format!("{} belongs to an untrusted trust domain", id.uri())))
     }
 
-    /// Has a certificate verified by the roots of its domain, unless they have vouched for it already.
+    /// Verifies a chain against the roots of its trust domain, unless it is cached.
     fn vouch(
         &self,
         side: Side,
@@ -244,18 +247,18 @@ mod tests {
         let (shown, now) = (shown(&identity), UnixTime::now());
         let hour = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs() + 3700));
         for _ in 0..2 {
-            trust.verify_client_cert(&shown, &[], now).expect("it holds");
-            let refused = trust.verify_client_cert(&shown, &[], hour).expect_err("it has ended");
+            trust.verify_client_cert(&shown, &[], now).expect("the certificate is valid");
+            let refused = trust.verify_client_cert(&shown, &[], hour).expect_err("the certificate has expired");
             assert!(matches!(refused, Error::InvalidCertificate(CertificateError::ExpiredContext { .. })), "{refused}");
         }
         let name = ServerName::try_from("any").expect("a name");
         assert_eq!(trust.known.0.read().len(), 1);
-        trust.verify_server_cert(&shown, &[], &name, &[], now).expect("it is for both sides");
-        assert_eq!(trust.known.0.read().len(), 2, "and looked at for each");
+        trust.verify_server_cert(&shown, &[], &name, &[], now).expect("the certificate is valid for both roles");
+        assert_eq!(trust.known.0.read().len(), 2, "each role is verified separately");
         let stranger = Authority::new(DOMAIN).identity("web");
         for _ in 0..2 {
             let certificate = pem::certificates(stranger.chain.as_bytes()).expect("certificates").remove(0);
-            trust.verify_client_cert(&certificate, &[], now).expect_err("nobody vouches for it");
+            trust.verify_client_cert(&certificate, &[], now).expect_err("the certificate is untrusted");
         }
     }
 }

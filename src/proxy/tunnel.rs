@@ -1,4 +1,4 @@
-//! Passing bytes between two connections, both ways at once, until both sides have said all.
+//! Bidirectional copying between two connections, with support for half-close.
 
 use crate::stream::Stream;
 use std::future::poll_fn;
@@ -7,16 +7,16 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncBufRead, AsyncWrite};
 
-/// How much was passed on.
+/// The byte counts of a tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amounts {
-    /// From the one who connected, bytes.
+    /// Bytes received from the client.
     pub received: u64,
-    /// To the one who connected, bytes.
+    /// Bytes sent to the client.
     pub sent: u64,
 }
 
-/// What one direction is doing.
+/// The state of one direction.
 #[derive(Clone, Copy, PartialEq)]
 enum Doing {
     Passing { unflushed: bool },
@@ -24,7 +24,7 @@ enum Doing {
     Done,
 }
 
-/// One direction.
+/// One direction of a tunnel.
 struct Way {
     doing: Doing,
     bytes: u64,
@@ -35,7 +35,8 @@ impl Way {
         Way { doing: Doing::Passing { unflushed: false }, bytes: 0 }
     }
 
-    /// Passes on what there is. Bytes are written from where they lie, and stay there until they are taken.
+    /// Copies the available bytes. They are written straight from the source's buffer and consumed
+    /// only once written.
     fn poll(&mut self, cx: &mut Context<'_>, from: &mut Stream, to: &mut Stream) -> Poll<io::Result<()>> {
         loop {
             match self.doing {
@@ -70,10 +71,11 @@ impl Way {
     }
 }
 
-/// Passes bytes both ways. `amounts` is right at any time, also when this is dropped.
+/// Copies bytes in both directions until both are closed. `counts` is always up to date, even if
+/// the future is dropped.
 ///
 /// # Errors
-/// One of the connections broke; both are to be dropped then.
+/// Returns an error if either connection fails. The caller should then drop both.
 pub async fn join(client: &mut Stream, server: &mut Stream, amounts: &mut Amounts) -> io::Result<()> {
     let (mut up, mut down) = (Way::new(), Way::new());
     poll_fn(|cx| {

@@ -1,4 +1,5 @@
-//! Sending a request to an instance: the connection for it, other instances when one fails, and trying again as the route says.
+//! Sends a request upstream: acquires a connection, fails over between instances, and retries with
+//! backoff according to the route.
 
 use crate::cluster::{Choice, Cluster, Place, View};
 use crate::credentials::Credentials;
@@ -19,65 +20,66 @@ use tokio::time::{sleep, timeout};
 use tribune_mesh::proxy_state::{Address, Protocol, Retry, RetryOn};
 use tribune_telemetry::metrics;
 
-/// Instances that are asked for one connection.
+/// Maximum number of instances tried for one connection.
 const INSTANCES: usize = 4;
 
-/// How often a request is sent anew because a connection had been closed while nobody used it.
+/// Maximum number of times that a request is resent because a pooled connection was closed while
+/// idle.
 const STALE: u32 = 8;
 
-/// The first pause before a request is sent again; each further one may be twice as long.
+/// Initial retry backoff. It doubles with each retry, up to 16 times this value.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// A request and where it goes.
+/// A request to be sent to a cluster.
 pub struct Job<'a> {
-    /// Where to.
+    /// Destination cluster.
     pub cluster: &'a Arc<Cluster>,
-    /// What holds for it.
+    /// Snapshot of the cluster.
     pub view: &'a View,
-    /// With which certificate.
+    /// Credentials for mTLS.
     pub credentials: Option<&'a Credentials>,
-    /// What came.
+    /// Head of the original request.
     pub head: &'a Parts,
-    /// Its path, if it is another now.
+    /// Rewritten path, if any.
     pub path: Option<PathAndQuery>,
-    /// Its headers as they go out.
+    /// Headers to send.
     pub headers: HeaderMap,
-    /// The host becomes the name of the instance, if that has one.
+    /// Rewrites `Host` to the instance's host name, if it has one.
     pub rewrite_host: bool,
-    /// HTTP/2 is spoken.
+    /// Whether to use HTTP/2.
     pub http2: bool,
-    /// Decides about the instance.
+    /// Hash for consistent hashing.
     pub hash: Option<u64>,
-    /// When to try again.
+    /// Retry policy.
     pub retry: &'a Retry,
 }
 
-/// An answer, and what it holds.
+/// An upstream response and the resources that it holds.
 pub type Answered = (Response<Incoming>, Held);
 
-/// Why there is no answer.
+/// The reason why an attempt produced no response.
 enum Failed {
-    /// Nobody could be reached, and nothing was sent.
+    /// No instance was reachable, and nothing was sent.
     Unreached(Outgoing, String),
     /// The connection had been closed before anything was sent.
     Closed(Outgoing),
-    /// It broke before the answer.
+    /// The connection failed before the response arrived.
     Broken { error: String, was_used: bool },
 }
 
 impl Job<'_> {
-    /// Sends the request until there is an answer that is worth passing on.
+    /// Sends the request, retrying until there is a response to forward.
     ///
     /// # Errors
-    /// The status for the one who asks, and why.
+    /// Returns the status and message for the client if no attempt produced a response.
     pub async fn run(&self, mut body: Source) -> Result<Answered, (StatusCode, String)> {
         let (mut tried, mut stale, mut attempt) = (Vec::new(), 0, 0);
         let idempotent = self.head.method.is_idempotent();
         let mut last = None;
         loop {
             let Some(outgoing) = body.take() else {
-                // too long to be kept: what there is has to do
-                return last.ok_or((StatusCode::BAD_GATEWAY, "the request cannot be sent again".to_owned()));
+                // The body was too large to buffer, so return the last response.
+                return last.ok_or((StatusCode::BAD_GATEWAY, "the request body is too large to retry".to_owned()));
             };
             let may_repeat = attempt < self.retry.attempts;
             let error = match self.attempt(outgoing, &mut tried).await {
@@ -116,7 +118,7 @@ impl Job<'_> {
         }
     }
 
-    /// Whether the route wants another answer than this.
+    /// Returns whether the retry policy matches a response.
     fn is_unwanted(&self, response: &Response<Incoming>) -> bool {
         let status = response.status().as_u16();
         let grpc = response.headers().get("grpc-status").and_then(|status| status.to_str().ok()?.parse().ok());
@@ -164,10 +166,10 @@ impl Job<'_> {
         }
     }
 
-    /// A connection to an instance, new or not; to another when one cannot be reached.
+    /// Returns a pooled or new connection, trying other instances if one is unreachable.
     async fn connection(&self, tried: &mut Vec<Arc<Instance>>) -> Result<(Connection, Choice), String> {
         let mut failure = None;
-        // when all have been asked before, they are asked again
+        // If every instance has been tried, start over.
         if !tried.is_empty() && self.cluster.choose(self.view, self.hash, tried).is_none() {
             tried.clear();
         }
@@ -193,7 +195,8 @@ impl Job<'_> {
         if let Some(connection) = take() {
             return Ok(connection);
         }
-        // many that come at once share what the first of them makes
+        // Concurrent HTTP/2 requests wait for the first one to connect and then share its
+        // connection.
         let _dialling = if self.http2 { Some(pool.dialling.lock().await) } else { None };
         if self.http2
             && let Some(connection) = take()
@@ -219,11 +222,11 @@ impl Job<'_> {
         }
     }
 
-    /// Waits until a connection has nothing to do, or one more may be made.
+    /// Waits for an idle connection or for a permit to open a new one.
     async fn free(&self, take: &impl Fn() -> Option<Connection>) -> Result<Free, String> {
         let limits = &self.view.config.limits;
         let waiting = self.cluster.enter(|cluster| &cluster.pending, limits.pending.or(Some(PENDING)));
-        let _waiting = waiting.ok_or("too many requests wait for a connection")?;
+        let _waiting = waiting.ok_or("too many requests are waiting for a connection")?;
         let freed = async {
             loop {
                 self.cluster.freed.notified().await;
@@ -235,15 +238,15 @@ impl Job<'_> {
                 }
             }
         };
-        timeout(self.view.config.connect_timeout, freed).await.map_err(|_| "no connection became free".into())
+        timeout(self.view.config.connect_timeout, freed).await.map_err(|_| "timed out waiting for a connection".into())
     }
 }
 
-/// What a request has waited for.
+/// The resource that became available to a waiting request.
 enum Free {
     Connection(Connection),
     Place(Place),
 }
 
-/// Requests that wait for a connection, where nothing is said about it.
+/// Default limit for requests waiting for a connection.
 const PENDING: usize = 1024;

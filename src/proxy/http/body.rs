@@ -1,4 +1,4 @@
-//! The bodies of requests on their way to an instance: sent as they come, and again if they were kept.
+//! Request bodies: streamed to the upstream, and buffered when a retry may need to replay them.
 
 use bytes::Bytes;
 use hyper::HeaderMap;
@@ -8,24 +8,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// How much of a body is kept for another attempt, bytes. Longer ones are sent once.
+/// Maximum size of a body that is buffered for retries. Larger bodies are sent only once.
 const KEPT: usize = 64 << 10;
 
-/// Any error.
+/// A boxed error.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// The body of a request, from which one is made for each attempt.
+/// A request body that yields one [`Outgoing`] body per attempt.
 pub enum Source {
-    /// There is none.
+    /// An empty body.
     Nothing,
-    /// It is sent once.
+    /// A body that is streamed once.
     Once(Option<Incoming>),
-    /// It can be sent again while all that was read of it is there.
+    /// A body that can be replayed as long as everything read so far is buffered.
     Kept(Arc<Mutex<Kept>>),
 }
 
 impl Source {
-    /// The body that has come; it is kept if it may have to be sent again.
+    /// Wraps an incoming body. It is buffered if `replayable` is set.
     pub fn new(body: Incoming, again: bool) -> Source {
         match (body.is_end_stream(), again) {
             (true, _) => Source::Nothing,
@@ -34,7 +34,7 @@ impl Source {
         }
     }
 
-    /// The body for an attempt; none if what was sent before is gone.
+    /// Returns the body for the next attempt, or `None` if it cannot be replayed.
     pub fn take(&mut self) -> Option<Outgoing> {
         match self {
             Source::Nothing => Some(Outgoing::Nothing),
@@ -48,7 +48,7 @@ impl Source {
         }
     }
 
-    /// Whether there is one for another attempt.
+    /// Returns whether another attempt can get the body.
     pub fn can_repeat(&self) -> bool {
         match self {
             Source::Nothing => true,
@@ -65,13 +65,13 @@ impl Source {
     }
 }
 
-/// A body that is kept as it is read.
+/// A body that is buffered as it is read.
 pub struct Kept {
     body: Incoming,
     parts: Vec<Part>,
-    /// Length of the parts; beyond [`KEPT`] there are none any more.
+    /// Bytes read so far. Above [`MAX_REPLAY_BYTES`], the buffer is discarded.
     bytes: usize,
-    /// Which attempt reads on.
+    /// Number of the attempt that may read.
     turn: u32,
 }
 
@@ -115,17 +115,17 @@ impl Kept {
 
 /// The body of one attempt.
 pub enum Outgoing {
-    /// There is none.
+    /// An empty body.
     Nothing,
-    /// It goes through.
+    /// A body that is streamed without buffering.
     Once(Incoming),
-    /// First what others have read before, then the rest.
+    /// Replays the buffered frames, then streams the rest.
     Kept {
-        /// What is shared with other attempts.
+        /// Buffer shared by all attempts.
         body: Arc<Mutex<Kept>>,
-        /// The next part to send.
+        /// Index of the next frame to send.
         next: usize,
-        /// Which attempt it is.
+        /// Number of this attempt.
         turn: u32,
     },
 }
@@ -141,7 +141,7 @@ impl Body for Outgoing {
             Outgoing::Kept { body, next, turn } => {
                 let mut kept = body.lock();
                 if kept.turn != *turn {
-                    return Poll::Ready(Some(Err("another attempt has begun".into())));
+                    return Poll::Ready(Some(Err("superseded by a retry".into())));
                 }
                 let part = match kept.parts.get(*next) {
                     Some(part) => part.clone(),

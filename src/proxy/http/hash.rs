@@ -1,4 +1,4 @@
-//! What of a request decides about its instance.
+//! Computes the request hash for consistent-hash load balancing.
 
 use crate::chance::mix;
 use crate::cluster::hash_of;
@@ -8,7 +8,7 @@ use hyper::http::request::Parts;
 use std::net::IpAddr;
 use tribune_mesh::proxy_state::{Balance, HashOn, HashPart, NewCookie};
 
-/// The hash of a request, and the cookie that its client needs to come back to the same instance.
+/// Returns the hash of a request and, if one was generated, the affinity cookie to set.
 pub fn of(
     balance: &Balance,
     head: &Parts,

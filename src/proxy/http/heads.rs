@@ -1,4 +1,5 @@
-//! What a proxy changes of the heads of requests and answers (RFC 9110 7.6), and what routes and splits want changed.
+//! Rewrites request and response heads: hop-by-hop headers (RFC 9110 7.6), and the modifications
+//! configured on routes and splits.
 
 use hyper::header::{CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::request::Parts;
@@ -6,17 +7,17 @@ use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{Request, Uri, Version};
 use tribune_mesh::proxy_state as model;
 
-/// The identity of a caller, as Envoy names it.
+/// The XFCC header, in which Envoy passes the caller's identity.
 pub const CALLER: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
 /// The only protocol to which a connection may be upgraded.
 pub const WEBSOCKET: &str = "websocket";
 
-/// Headers about one connection, beside those that it names itself.
+/// Hop-by-hop headers, in addition to those that `Connection` names.
 const HOPS: [HeaderName; 4] =
     [HeaderName::from_static("keep-alive"), HeaderName::from_static("proxy-connection"), TRANSFER_ENCODING, UPGRADE];
 
-/// Changes of headers that are ready for use.
+/// Parsed header modifications.
 #[derive(Debug, Default)]
 pub struct Changes {
     add: Vec<(HeaderName, HeaderValue)>,
@@ -25,7 +26,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Makes them ready; what no header can be is left out and said.
+    /// Parses the modifications. Invalid names and values are logged and skipped.
     pub fn new(changes: &model::HeaderChanges) -> Changes {
         let name = |name: &String| HeaderName::from_bytes(name.as_bytes()).map_err(|_| unusable(name)).ok();
         let pair = |(key, value): &(String, String)| {
@@ -39,7 +40,7 @@ impl Changes {
         }
     }
 
-    /// Makes the changes.
+    /// Applies the modifications: remove, then set, then add.
     pub fn apply(&self, headers: &mut HeaderMap) {
         self.remove.iter().for_each(|name| drop(headers.remove(name)));
         self.set.iter().for_each(|(name, value)| drop(headers.insert(name, value.clone())));
@@ -50,7 +51,7 @@ impl Changes {
 }
 
 fn unusable(name: &str) {
-    tracing::warn!(target: "proxy", header = name, "a change of a header that cannot be made is left out");
+    tracing::warn!(target: "proxy", header = name, "skipping invalid header modification");
 }
 
 /// Returns whether `Upgrade` names `protocol` and nothing else.
@@ -65,13 +66,14 @@ pub fn list(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]
     elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
 }
 
-/// Takes out what was about the connection on which a head came.
+/// Removes hop-by-hop headers.
 pub fn strip(headers: &mut HeaderMap) {
     let named: Vec<_> = list(headers, CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
     named.iter().chain(&HOPS).chain([&CONNECTION]).for_each(|name| drop(headers.remove(name)));
 }
 
-/// Takes a header away that callers must not write themselves. Many applications know no difference between `-` and `_`.
+/// Removes a header that clients must not set, in every spelling: many applications treat `-` and
+/// `_` as equal.
 pub fn take_away(headers: &mut HeaderMap, name: &HeaderName) {
     let same: Vec<HeaderName> = headers.keys().filter(|other| is_same_variable(other, name)).cloned().collect();
     same.iter().for_each(|name| drop(headers.remove(name)));
@@ -85,7 +87,7 @@ pub fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
     plain(one).eq(plain(other))
 }
 
-/// A path with its beginning replaced.
+/// Replaces the first `matched` bytes of the path and keeps the query.
 pub fn rewritten(uri: &Uri, matched: usize, with: &str) -> Option<PathAndQuery> {
     let rest = uri.path().get(matched..)?;
     let slash = if with.starts_with('/') || with.is_empty() && rest.starts_with('/') { "" } else { "/" };
@@ -93,7 +95,8 @@ pub fn rewritten(uri: &Uri, matched: usize, with: &str) -> Option<PathAndQuery> 
     PathAndQuery::try_from(format!("{slash}{with}{rest}{query}")).ok()
 }
 
-/// A request as it goes out, in the form that the version of HTTP wants. `fallback` is the host of one that names none.
+/// Builds the upstream request in HTTP/1.1 or HTTP/2 form. `fallback` is the host to use if the
+/// request has none.
 pub fn request<B>(
     head: &Parts,
     path: Option<&PathAndQuery>,

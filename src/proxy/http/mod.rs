@@ -1,4 +1,5 @@
-//! HTTP: one connection of a client, its requests, and what becomes of them when rules change.
+//! The HTTP proxy: serves a client connection, authorizes and routes its requests, and re-evaluates
+//! them when rules change.
 
 pub mod attempt;
 pub mod body;
@@ -37,22 +38,22 @@ use tokio::time::{sleep, timeout_at};
 use tribune_mesh::proxy_state::Protocol;
 use tribune_telemetry::limits;
 
-/// Longest head of a request, bytes.
+/// Maximum size of a request head.
 const HEAD: usize = 64 << 10;
 
-/// A connection may take so many times as long for its first request as for its handshake.
+/// The timeout for the first request, as a multiple of the handshake timeout.
 const FIRST: u32 = 6;
 
-/// How long a connection with HTTP/1.1 may take for the next request, from the last byte of the answer before.
+/// Timeout for the next HTTP/1.1 request head, measured from the end of the previous response.
 const NEXT: Duration = Duration::from_secs(60);
 
-/// Requests at a time on a connection with HTTP/2.
+/// Maximum number of concurrent streams on an HTTP/2 connection.
 const STREAMS: u32 = 250;
 
-/// What a client may send of one request, and of all, before it is passed on; bytes.
+/// HTTP/2 flow control windows for a stream and for the connection.
 const WINDOWS: (u32, u32) = (256 << 10, 1 << 20);
 
-/// How connections are served.
+/// Returns the HTTP server configuration.
 pub fn server() -> Builder<TokioExecutor> {
     let mut server = Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new()).header_read_timeout(NEXT).max_buf_size(HEAD);
@@ -68,17 +69,18 @@ pub fn server() -> Builder<TokioExecutor> {
     server
 }
 
-/// A connection on which requests come.
+/// A client's HTTP connection.
 struct Client {
     visit: Visit,
-    /// Who it is, for applications.
+    /// Value of the `x-forwarded-client-cert` header for its requests.
     card: Option<HeaderValue>,
     open: Mutex<Vec<Weak<Exchange>>>,
-    /// There was a request.
+    /// Whether any request has arrived.
     asked: AtomicBool,
 }
 
-/// Serves a connection until it ends, its listener does, or its caller may no longer send any request.
+/// Serves a connection until it ends, its listener closes, or the rules deny all of its caller's
+/// requests.
 pub async fn serve(visit: Visit, stream: Stream) {
     let (shared, mut now) = (visit.shared.clone(), visit.now.clone());
     let client = Arc::new(Client { card: card(&visit), visit, open: Mutex::default(), asked: AtomicBool::new(false) });
@@ -94,7 +96,7 @@ pub async fn serve(visit: Visit, stream: Stream) {
     loop {
         tokio::select! {
             ended = connection.as_mut() => return note(ended),
-            // until its first bytes nobody knows which HTTP it is, and nobody else counts the time
+            // hyper starts no timer until the first bytes reveal the HTTP version.
             () = silence.as_mut(), if is_new => {
                 is_new = false;
                 if !client.asked.load(Ordering::Relaxed) {
@@ -114,7 +116,7 @@ pub async fn serve(visit: Visit, stream: Stream) {
     }
 }
 
-/// Counts heads that were refused; all other ends are the client's affair.
+/// Counts requests rejected for oversized headers. Other connection errors are ignored.
 fn note(ended: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
     let too_large = |error: &hyper::Error| error.is_parse_too_large();
     if ended.is_err_and(|error| error.downcast_ref::<hyper::Error>().is_some_and(too_large)) {
@@ -122,7 +124,7 @@ fn note(ended: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
     }
 }
 
-/// Who calls whom, in the form that Envoy gives it.
+/// Builds the `x-forwarded-client-cert` value in Envoy's format.
 fn card(visit: &Visit) -> Option<HeaderValue> {
     let caller = visit.caller.as_ref()?;
     let own = visit.credentials().map(|own| own.id.uri()).unwrap_or_default();
@@ -130,7 +132,8 @@ fn card(visit: &Visit) -> Option<HeaderValue> {
 }
 
 impl Client {
-    /// Applies new rules to what is under way. False if no request of this caller is allowed any more.
+    /// Applies new rules to the requests in flight. Returns `false` if no request from this caller
+    /// can be allowed any more.
     fn hold(&self, policy: &Policy) -> bool {
         let (Some(gate), Some(caller)) = (&policy.gate, &self.visit.caller) else { return true };
         let decision = gate.any_request(&caller.id);
@@ -141,7 +144,7 @@ impl Client {
         if gate.looks_at_requests(&caller.id) {
             let open = self.open.lock();
             let exchanges = open.iter().filter_map(Weak::upgrade);
-            // one whose tokens are being looked at asks the new rules itself
+            // A request that is still in JWT verification checks the new rules itself afterwards.
             let is_denied = |exchange: &Arc<Exchange>| {
                 let shown = exchange.shown.get();
                 shown.is_some_and(|shown| !gate.request(&caller.id, &exchange.head, shown).allowed)
@@ -151,7 +154,7 @@ impl Client {
         true
     }
 
-    /// Begins a request; it is remembered while it lasts if rules may end it.
+    /// Starts a request. On mTLS connections it is tracked, so that a rule change can cancel it.
     fn begin(&self, head: Parts) -> Arc<Exchange> {
         self.asked.store(true, Ordering::Relaxed);
         let exchange = Arc::new(Exchange {
@@ -181,7 +184,7 @@ async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Respons
     if let Some(card) = client.card.as_ref().filter(|_| !reading.hides_callers) {
         head.headers.insert(heads::CALLER, card.clone());
     }
-    // first the request is noted and then the rules are read: whoever changes them meanwhile finds it
+    // Register the request before reading the rules, so that a concurrent rule change finds it.
     let exchange = client.begin(head);
     let refused = |status: StatusCode, why: &str| {
         exchange.answered(status, &why);
@@ -204,7 +207,7 @@ async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Respons
         if !decision.allowed {
             denied(&client.visit, decision.rule, "request refused");
             if decision.lacks_token {
-                let mut response = refused(StatusCode::UNAUTHORIZED, &format!("No good token: {}", shown.why()));
+                let mut response = refused(StatusCode::UNAUTHORIZED, &format!("No valid token: {}", shown.why()));
                 response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
                 return response;
             }
@@ -212,7 +215,7 @@ async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Respons
         }
     }
     let Some(route) = policy.route(&exchange.head) else {
-        return refused(StatusCode::NOT_FOUND, "No route leads there");
+        return refused(StatusCode::NOT_FOUND, "No matching route");
     };
     match exchange.cut.guard(forward(client, route, &exchange, body, upgrade)).await {
         Some(Ok(response)) => response,
@@ -221,13 +224,14 @@ async fn answer(client: &Arc<Client>, mut request: Request<Incoming>) -> Respons
     }
 }
 
-/// A path as a `Location`. Browsers take what begins with two slashes, whichever way they lean, for the name of another host.
+/// Makes a path safe for `Location`. Browsers treat a leading pair of slashes or backslashes as the
+/// start of a host name.
 fn on_this_host(path: &str) -> Cow<'_, str> {
     let is_host = path.get(1..).is_some_and(|rest| rest.starts_with(['/', '\\']));
     if is_host { format!("/.{path}").into() } else { path.into() }
 }
 
-/// Sends a request on and brings back the answer.
+/// Forwards a request upstream and returns the response.
 async fn forward(
     client: &Arc<Client>,
     route: &Route,
@@ -239,7 +243,7 @@ async fn forward(
     let (Split { headers: split, .. }, cluster) = route
         .split()
         .and_then(|split| Some((split, split.cluster.as_ref()?)))
-        .ok_or((StatusCode::SERVICE_UNAVAILABLE, "The route leads to no service".to_owned()))?;
+        .ok_or((StatusCode::SERVICE_UNAVAILABLE, "The route has no upstream".to_owned()))?;
     let view = cluster.view();
     let place = cluster.enter(|cluster| &cluster.requests, view.config.limits.requests);
     let place = place.ok_or((StatusCode::SERVICE_UNAVAILABLE, format!("{} has too many requests", cluster.name)))?;
@@ -271,7 +275,7 @@ async fn forward(
         None => sending.await?,
         Some(at) => match timeout_at(at, sending).await {
             Ok(answered) => answered?,
-            Err(_) => return Err((StatusCode::GATEWAY_TIMEOUT, format!("No answer of {} in time", cluster.name))),
+            Err(_) => return Err((StatusCode::GATEWAY_TIMEOUT, format!("Timed out waiting for a response from {}", cluster.name))),
         },
     };
     let held = held.at(place);

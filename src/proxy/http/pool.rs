@@ -1,4 +1,4 @@
-//! Connections to one instance on which further requests can be sent.
+//! The HTTP connection pool of one upstream instance.
 
 use crate::cluster::Place;
 use crate::http::body::Outgoing;
@@ -13,27 +13,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Connections that wait for a request are closed after this long: before the other side does, if it is a proxy.
+/// Idle connections are closed after this time, which is shorter than the timeout of a proxy at the
+/// other end.
 const IDLE: Duration = Duration::from_secs(30);
 
-/// Connections with HTTP/1.1 that wait for a request, at most.
+/// Maximum number of idle HTTP/1.1 connections.
 const MOST_IDLE: usize = 64;
 
-/// Requests on one connection with HTTP/2; then there is another.
+/// Maximum number of streams on an HTTP/2 connection before another one is opened.
 const STREAMS: usize = 100;
 
-/// Longest head of an answer, bytes.
+/// Maximum size of a response head.
 const HEAD: usize = 64 << 10;
 
-/// What an instance may send of one stream, and of all, before it is read; bytes.
+/// HTTP/2 flow control windows for a stream and for the connection.
 const WINDOWS: (u32, u32) = (256 << 10, 1 << 20);
 
-/// The connections of an instance.
+/// The pooled connections to an instance.
 #[derive(Default)]
 pub struct Pool {
     http1: Mutex<Vec<Waiting>>,
     http2: Mutex<Vec<Waiting>>,
-    /// Held by who makes a connection that others will share.
+    /// Held while opening an HTTP/2 connection that other requests will share.
     pub dialling: tokio::sync::Mutex<()>,
 }
 
@@ -48,14 +49,14 @@ struct Waiting {
     since: Instant,
 }
 
-/// A connection that takes requests.
+/// An upstream HTTP connection.
 pub struct Connection {
     sender: Sender,
-    /// Which certificate it was made with: others are used up and not given out again.
+    /// Generation of the credentials that it was opened with. It is not reused once they change.
     generation: u64,
-    /// Requests on it.
+    /// Number of requests in flight.
     streams: Arc<AtomicUsize>,
-    /// It has carried a request before, so that the other side may have closed it in the meantime.
+    /// Whether it has carried a request before, in which case the peer may have closed it since.
     pub is_used: bool,
 }
 
@@ -81,10 +82,11 @@ impl Sender {
 }
 
 impl Connection {
-    /// Begins to speak HTTP on a stream, HTTP/2 if `http2`. `place` is given back when it ends.
+    /// Performs the HTTP/1.1 or HTTP/2 handshake on a stream. `permit` is released when the
+    /// connection ends.
     ///
     /// # Errors
-    /// The other side does not answer as it should.
+    /// Returns an error if the handshake fails.
     pub async fn new(stream: Stream, http2: bool, generation: u64, place: Option<Place>) -> Result<Connection, String> {
         let (io, said) = (TokioIo::new(stream), |error: hyper::Error| error.to_string());
         let sender = if http2 {
@@ -114,12 +116,12 @@ impl Connection {
         Ok(Connection { sender, generation, streams: Arc::default(), is_used: false })
     }
 
-    /// Whether several requests are sent at once.
+    /// Returns whether the connection multiplexes requests.
     pub fn is_shared(&self) -> bool {
         matches!(self.sender, Sender::Http2(_))
     }
 
-    /// The same connection for one more request.
+    /// Returns another handle to an HTTP/2 connection, or `None` for HTTP/1.1.
     pub fn share(&self) -> Option<Connection> {
         let Sender::Http2(sender) = &self.sender else { return None };
         let shared = Sender::Http2(sender.clone());
@@ -134,7 +136,7 @@ impl Connection {
     /// Sends a request.
     ///
     /// # Errors
-    /// With the request when none of it was sent.
+    /// Returns an error if sending fails. The error contains the request if none of it was sent.
     pub async fn send(
         &mut self,
         request: Request<Outgoing>,
@@ -145,14 +147,14 @@ impl Connection {
         }
     }
 
-    /// Counts a request until what this returns is dropped.
+    /// Counts a request as in flight until the guard is dropped.
     pub fn occupy(&self) -> OnConnection {
         self.streams.fetch_add(1, Relaxed);
         OnConnection(self.streams.clone())
     }
 }
 
-/// A request on a connection.
+/// Counts one request on a connection until dropped.
 pub struct OnConnection(Arc<AtomicUsize>);
 
 impl Drop for OnConnection {
@@ -162,7 +164,7 @@ impl Drop for OnConnection {
 }
 
 impl Pool {
-    /// A connection for a request, if there is one.
+    /// Returns a pooled connection that can take a request, if any.
     pub fn take(&self, http2: bool, generation: u64) -> Option<Connection> {
         if http2 {
             let mut shared = self.http2.lock();
@@ -175,12 +177,12 @@ impl Pool {
         }
         let mut idle = self.http1.lock();
         idle.retain(|waiting| !waiting.connection.sender.is_closed() && waiting.connection.generation == generation);
-        // the newest is the least likely to be closed by the other side
+        // The most recently used connection is the least likely to have been closed by the peer.
         let newest = idle.iter().rposition(|waiting| waiting.connection.sender.is_ready())?;
         Some(idle.remove(newest).connection)
     }
 
-    /// Keeps a connection whose request is answered, or one that takes several.
+    /// Returns an idle HTTP/1.1 connection to the pool, or adds an HTTP/2 connection.
     pub fn keep(&self, connection: &mut Option<Connection>) {
         let Some(mut connection) = connection.take() else { return };
         connection.is_used = true;
@@ -191,7 +193,7 @@ impl Pool {
         }
     }
 
-    /// Closes connections that have waited too long.
+    /// Closes connections that have been idle for too long.
     pub fn sweep(&self) {
         let is_fresh = |waiting: &Waiting| {
             let connection = &waiting.connection;

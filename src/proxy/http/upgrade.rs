@@ -8,7 +8,8 @@ use crate::tokens::Shown;
 use crate::tunnel::{Amounts, join};
 use hyper::upgrade::OnUpgrade;
 
-/// Passes bytes between both sides once they have agreed, for as long as the rules allow the request that began it.
+/// Tunnels bytes once both sides have upgraded, for as long as the rules allow the original
+/// request.
 pub fn start(mut visit: Visit, client: OnUpgrade, server: OnUpgrade, held: Held, mut log: Log) {
     tokio::spawn(async move {
         let _held = held;

@@ -1,4 +1,4 @@
-//! What gateways do: a name decides who takes a connection, a host where a request goes, and outside of the mesh there is TLS too.
+//! Tests for gateway features: SNI routing, host routing, and TLS outside the mesh.
 
 use super::http::{application, ask};
 use super::*;
@@ -11,7 +11,7 @@ fn sni(service: &str) -> String {
     format!("{service}.default.dc1.internal.{DOMAIN}")
 }
 
-/// A listener that takes the connections for a name.
+/// Builds a listener that is selected by SNI.
 fn for_name(name: &str, accept: Accept, identity: Option<Identity>) -> Arc<Listener> {
     let mut listener = (*listener(name, accept, Protocol::Tcp, name)).clone();
     listener.bind = Bind::Names(vec![sni(name)]);
@@ -25,7 +25,7 @@ fn outside(name: &str, address: SocketAddr, tls: Option<ClientTls>) -> Arc<Clust
     cluster(Protocol::Tcp, vec![target])
 }
 
-/// The listener that looks for names.
+/// Builds the SNI-routing listener.
 fn gate() -> Arc<Listener> {
     let mut gate = (*listener("gate", Accept::ByName, Protocol::Tcp, "")).clone();
     gate.routes.clear();
@@ -54,9 +54,9 @@ async fn a_gateway_stands_for_several_services_each_with_its_own_certificate_and
     let (mut mail, greeting) = greeted(web_mail.address("db").await, 4).await;
     assert_eq!(greeting, "mail");
     assert_eq!(greeted(api_mail.address("db").await, 4).await.1, "mail");
-    assert_eq!(greeted(reach("api", "db").address("db").await, 2).await.1, "", "only web may");
-    assert_eq!(greeted(reach("web", "other").address("db").await, 2).await.1, "", "nothing has this name");
-    // a rule of one service ends connections to it and to no other
+    assert_eq!(greeted(reach("api", "db").address("db").await, 2).await.1, "", "only web is allowed");
+    assert_eq!(greeted(reach("web", "other").address("db").await, 2).await.1, "", "no listener has this SNI");
+    // A rule change for one service closes only that service's connections.
     let changed = Instant::now();
     gateway.change(|state| Arc::make_mut(&mut state.listeners[1]).accept = only(&[]));
     let mut rest = [0; 1];
@@ -65,7 +65,7 @@ async fn a_gateway_stands_for_several_services_each_with_its_own_certificate_and
     assert!(repeats(&mut mail, "still here").await);
     gateway.change(|state| drop(state.listeners.remove(2)));
     gateway.settled().await;
-    assert!(repeats(&mut mail, "last words").await, "connections of a service that is gone may finish");
+    assert!(repeats(&mut mail, "last words").await, "connections of a removed service drain");
     assert_eq!(greeted(web_mail.address("db").await, 4).await.1, "");
 }
 
@@ -137,7 +137,7 @@ async fn hosts_decide_where_requests_go() {
         stream.write_all(text.as_bytes()).await.expect("written");
         let mut answer = String::new();
         timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("in time").expect("text");
-        assert!(!answer.contains("admin"), "nobody says himself who he is: {answer}");
+        assert!(!answer.contains("admin"), "a client cannot set its own identity: {answer}");
         names.into_iter().find(|name| answer.contains(&format!("x-from: {name}"))).unwrap_or("none")
     };
     for (host, path, service) in [
@@ -145,7 +145,7 @@ async fn hosts_decide_where_requests_go() {
         ("WEB.ingress.dc1.consul:8080", "/", "web"),
         ("api.ingress.consul", "/v1/x", "api"),
         ("api.example", "/v1", "api"),
-        // the host that fits best is the only one
+        // Only the routes of the best-matching host are considered.
         ("api.example", "/v2", "none"),
         ("api.example", "/v1/../v2", "none"),
         ("other.example", "/v2", "rest"),
@@ -186,7 +186,7 @@ fn write(folder: &Path, identity: &Identity) -> KeyPair {
 
 #[tokio::test]
 async fn callers_from_outside_see_the_certificate_of_the_host_that_they_ask_for() {
-    let (authority, folder) = (Authority::new(DOMAIN), tempfile::tempdir().expect("a folder"));
+    let (authority, folder) = (Authority::new(DOMAIN), tempfile::tempdir().expect("a directory"));
     let own = authority.named(&uri(DOMAIN, "in"), &["web.ingress.consul"]);
     let other = write(folder.path(), &authority.named(&uri(DOMAIN, "x"), &["shop.example"]));
     let told = |oldest: &str| {
@@ -214,12 +214,12 @@ async fn callers_from_outside_see_the_certificate_of_the_host_that_they_ask_for(
     assert_eq!(reaches("web.ingress.consul").await, Ok(*b"db"));
     assert_eq!(reaches("shop.example").await, Ok(*b"db"));
     assert!(reaches("bank.example").await.is_err(), "no certificate has this name");
-    assert!(!ask(address, "GET / HTTP/1.1", "").await.contains("db"), "there is nothing without TLS");
+    assert!(!ask(address, "GET / HTTP/1.1", "").await.contains("db"), "plaintext is rejected");
 }
 
 #[tokio::test]
 async fn a_program_outside_must_be_who_it_is_taken_for() {
-    let (authority, folder) = (Authority::new(DOMAIN), tempfile::tempdir().expect("a folder"));
+    let (authority, folder) = (Authority::new(DOMAIN), tempfile::tempdir().expect("a directory"));
     let bank = authority.named(&uri(DOMAIN, "x"), &["bank.example"]);
     let shown = pem::identity_of(bank.chain.as_bytes(), bank.key.as_bytes()).expect("an identity");
     let trusted = Arc::new(pem::store(&pem::certificates(authority.root.as_bytes()).expect("a root")));
@@ -253,8 +253,8 @@ async fn a_program_outside_must_be_who_it_is_taken_for() {
         greeted(side.address("db").await, 4).await.1
     };
     assert_eq!(reaches(told("bank.example", &authority, Some(own.clone()))).await, "bank");
-    assert_eq!(reaches(told("bank.example", &authority, None)).await, "", "it asks for a certificate");
-    assert_eq!(reaches(told("shop.example", &authority, Some(own.clone()))).await, "", "it has another name");
-    assert_eq!(reaches(told("", &authority, Some(own.clone()))).await, "", "its certificate is not for its address");
+    assert_eq!(reaches(told("bank.example", &authority, None)).await, "", "the server requires a client certificate");
+    assert_eq!(reaches(told("shop.example", &authority, Some(own.clone()))).await, "", "the server has another name");
+    assert_eq!(reaches(told("", &authority, Some(own.clone()))).await, "", "the certificate is not valid for the IP address");
     assert_eq!(reaches(told("bank.example", &Authority::new("other.consul"), Some(own))).await, "");
 }

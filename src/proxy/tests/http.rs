@@ -1,4 +1,4 @@
-//! Requests: who may send them, where they go, what happens to them on the way.
+//! Tests for HTTP authorization, routing and rewriting.
 
 use super::*;
 use bytes::Bytes;
@@ -11,8 +11,9 @@ use std::sync::atomic::AtomicUsize;
 
 type Body = http_body_util::combinators::BoxBody<Bytes, std::convert::Infallible>;
 
-/// An application that tells what it was asked. `/status/503` answers so, `/once/503` only the first time, `/forever` begins an answer
-/// and does not end it, `/never` does not answer.
+/// Starts an application that echoes each request. `/status/503` responds with that status, and
+/// `/once/503` does so only the first time. `/forever` starts a response and never ends it.
+/// `/never` does not respond.
 pub async fn application(name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -72,7 +73,7 @@ async fn reply(name: &str, mut request: Request<Incoming>, before: usize) -> Res
     response
 }
 
-/// Sends a request as text and reads the whole answer.
+/// Sends a raw request and reads the whole response.
 pub async fn ask(address: SocketAddr, head: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     let length = body.len();
@@ -83,7 +84,7 @@ pub async fn ask(address: SocketAddr, head: &str, body: &str) -> String {
     String::from_utf8(answer).expect("text")
 }
 
-/// Two proxies with an application behind the second.
+/// Starts a client proxy and a server proxy with an application behind it.
 pub async fn pair(protocol: Protocol, accept: Accept) -> (Side, Side) {
     let authority = Authority::new(DOMAIN);
     let db = server(authority.identity("db"), protocol, accept, application("db").await);
@@ -95,7 +96,7 @@ fn prefix(path: &str) -> RequestMatch {
     RequestMatch { path: PathMatch::Prefix(path.into()), ..RequestMatch::default() }
 }
 
-/// `web` may send everything but what begins so.
+/// Allows `web` to request every path except those with this prefix.
 fn except(path: &str) -> Accept {
     let permission = |action, path| Permission { action, matches: prefix(path) };
     let permissions = vec![permission(Action::Deny, path), permission(Action::Allow, "/")];
@@ -122,7 +123,7 @@ async fn applications_learn_who_calls_and_callers_cannot_lie_about_it() {
     let lies = "x-forwarded-client-cert: URI=spiffe://x/admin\r\nX_Forwarded_Client_Cert: URI=spiffe://x/admin";
     let head = &format!("POST /a?b=c HTTP/1.1\r\n{lies}\r\nx-own: 1");
     let answer = ask(web.address("db").await, head, "some text").await;
-    let card = answer.lines().find(|line| line.starts_with("x-forwarded-client-cert")).expect("a card");
+    let card = answer.lines().find(|line| line.starts_with("x-forwarded-client-cert")).expect("an XFCC header");
     assert!(card.contains(&format!("By={};Hash=", uri(DOMAIN, "db"))), "{card}");
     assert!(card.ends_with(&format!(";URI={}", uri(DOMAIN, "web"))) && !card.contains("admin"), "{card}");
     assert!(!answer.contains("x_forwarded"), "{answer}");
@@ -189,7 +190,7 @@ async fn a_request_is_sent_again_with_its_body_when_the_route_says_so() {
     web.settled().await;
     let answer = ask(address, head, "a body").await;
     assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("a body"), "{answer}");
-    assert!(ask(address, "GET /status/503 HTTP/1.1", "").await.starts_with("HTTP/1.1 503"), "the last answer counts");
+    assert!(ask(address, "GET /status/503 HTTP/1.1", "").await.starts_with("HTTP/1.1 503"), "the last response is returned");
 }
 
 #[tokio::test]
@@ -199,7 +200,7 @@ async fn an_answer_that_does_not_come_in_time_is_a_timeout() {
     web.settled().await;
     let address = web.address("db").await;
     assert!(ask(address, "GET /never HTTP/1.1", "").await.starts_with("HTTP/1.1 504"));
-    assert!(!ask(address, "GET /forever HTTP/1.1", "").await.ends_with("0\r\n\r\n"), "it breaks off");
+    assert!(!ask(address, "GET /forever HTTP/1.1", "").await.ends_with("0\r\n\r\n"), "the body is truncated");
 }
 
 #[tokio::test]
@@ -239,7 +240,7 @@ async fn connections_that_become_something_else_pass_until_a_rule_ends_them() {
     stream.write_all(head.as_bytes()).await.expect("written");
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
-        answer.push(timeout(PATIENCE, stream.read_u8()).await.expect("in time").expect("an answer"));
+        answer.push(timeout(PATIENCE, stream.read_u8()).await.expect("in time").expect("a response"));
     }
     assert!(answer.starts_with(b"HTTP/1.1 101"));
     assert!(repeats(&mut stream, "hello").await);
@@ -294,7 +295,7 @@ async fn the_mesh_entry_says_how_requests_are_read_before_rules_see_them() {
         assert!(stays.starts_with("HTTP/1.1 307") && stays.contains("location: /./"), "{stays}");
     }
 
-    // the application gets what was written, and rules see the same
+    // The application and the rules both see the path as it was sent.
     incoming(serde_json::json!({ "InsecureDisablePathNormalization": true }));
     db.settled().await;
     web.settled().await;

@@ -1,4 +1,4 @@
-//! HTTP/2 and gRPC: many requests on one connection, trailers, statuses in their own words.
+//! Tests for HTTP/2 and gRPC: multiplexing, trailers and gRPC status codes.
 
 use super::http::pair;
 use super::*;
@@ -29,7 +29,7 @@ async fn requests_share_a_connection_and_refusals_are_statuses_of_grpc() {
     let asking = (0..50).map(|_| {
         let mut sender = sender.clone();
         async move {
-            let answer = sender.send_request(request("/pkg.Service/Method")).await.expect("an answer");
+            let answer = sender.send_request(request("/pkg.Service/Method")).await.expect("a response");
             answer.into_body().collect().await.expect("a body").to_bytes()
         }
     });
@@ -46,7 +46,7 @@ async fn requests_share_a_connection_and_refusals_are_statuses_of_grpc() {
     db.listener(|listener| listener.accept = Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny })));
     let refused = async {
         loop {
-            let answer = sender.clone().send_request(request("/pkg.Service/Method")).await.expect("an answer");
+            let answer = sender.clone().send_request(request("/pkg.Service/Method")).await.expect("a response");
             if answer.headers().contains_key("grpc-status") {
                 return answer;
             }
@@ -62,7 +62,7 @@ async fn a_rule_ends_the_answers_that_it_forbids_and_leaves_others_alone() {
     let (web, db) = pair(Protocol::Http2, only(&["web"])).await;
     let mut sender = connected(&web).await;
     let mut begin = async |path| {
-        let mut body = sender.send_request(request(path)).await.expect("an answer").into_body();
+        let mut body = sender.send_request(request(path)).await.expect("a response").into_body();
         assert_eq!(body.frame().await.expect("a frame").expect("no error").into_data().expect("data"), "begun");
         body
     };
@@ -73,5 +73,5 @@ async fn a_rule_ends_the_answers_that_it_forbids_and_leaves_others_alone() {
     let rules = Rules { rules: vec![rule(Some("web"), verdict)], default: Action::Deny };
     db.listener(|listener| listener.accept = Accept::Mesh(Arc::new(rules)));
     assert!(timeout(PATIENCE, ended.frame()).await.expect("in time").expect("a frame").is_err());
-    assert!(timeout(Duration::from_millis(100), kept.frame()).await.is_err(), "it goes on");
+    assert!(timeout(Duration::from_millis(100), kept.frame()).await.is_err(), "the allowed stream stays open");
 }

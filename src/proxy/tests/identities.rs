@@ -1,4 +1,4 @@
-//! Who is believed, and how long somebody may take to say who he is.
+//! Tests for mTLS verification, handshake timeouts and connection limits.
 
 use super::*;
 
@@ -13,10 +13,10 @@ async fn a_root_vouches_for_its_own_trust_domain_alone() {
         greeted(side.address("db").await, 2).await.1 == "db"
     };
     assert!(reaches(authority.identity("web")).await);
-    assert!(!reaches(foreign.identity("web")).await, "a valid certificate of somebody else");
-    assert!(!reaches(foreign.signed(&uri(DOMAIN, "web"))).await, "a name that its root must not give");
-    assert!(!reaches(authority.signed(&uri("other.consul", "web"))).await, "the same the other way round");
-    // a peer whose roots are known is believed about its own domain
+    assert!(!reaches(foreign.identity("web")).await, "a valid certificate from an untrusted domain");
+    assert!(!reaches(foreign.signed(&uri(DOMAIN, "web"))).await, "a local identity signed by a foreign root");
+    assert!(!reaches(authority.signed(&uri("other.consul", "web"))).await, "a foreign identity signed by the local root");
+    // A peer's roots are trusted for the peer's own domain.
     db.change(|state| {
         let identity = Arc::make_mut(state.identity.as_mut().expect("an identity"));
         identity.roots.insert("other.consul".into(), vec![foreign.root.clone()]);
@@ -72,7 +72,7 @@ async fn a_listener_has_so_many_connections() {
     assert!(tribune_telemetry::metrics::has_counter("limits.exceeded", &[("limit", "proxy.connections")]));
     kept.clear();
     let patiently = async { while greeted(address, 2).await.1.is_empty() {} };
-    timeout(PATIENCE, patiently).await.expect("there is room again");
+    timeout(PATIENCE, patiently).await.expect("a connection is accepted again");
 }
 
 #[tokio::test]
@@ -83,14 +83,15 @@ async fn the_mesh_entry_bounds_the_tls_between_proxies() {
     let address = web.address("db").await;
     let suites = ["TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"];
     let only = |suite: &str| serde_json::json!({ "TLSMaxVersion": "TLSv1_2", "CipherSuites": [suite] });
-    // What db lets in, how web calls, and whether they meet.
+    // Each case has db's incoming settings, web's outgoing settings, and whether the handshake
+    // succeeds.
     let cases = [
         (serde_json::json!({}), serde_json::json!({}), true),
         (serde_json::json!({ "TLSMinVersion": "TLSv1_3" }), serde_json::json!({ "TLSMaxVersion": "TLSv1_2" }), false),
         (serde_json::json!({ "TLSMinVersion": "TLSv1_1" }), serde_json::json!({ "TLSMaxVersion": "TLSv1_2" }), true),
         (only(suites[0]), only(suites[0]), true),
         (only(suites[0]), only(suites[1]), false),
-        // versions and suites that are never spoken let nobody in
+        // Unsupported versions and cipher suites allow no connection.
         (serde_json::json!({ "TLSMaxVersion": "TLSv1_1" }), serde_json::json!({}), false),
         (only("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"), serde_json::json!({}), false),
         (serde_json::json!({}), serde_json::json!({}), true),

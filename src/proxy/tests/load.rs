@@ -1,10 +1,11 @@
-//! Many requests while certificates and roots change.
+//! Load tests: certificate and root rotation under traffic, and memory use.
 
 use super::http::application;
 use super::*;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-/// Sends requests on one connection until it is told to stop; the number that were answered, or what went wrong.
+/// Sends requests on one connection until `stop` is set, and counts the responses. Returns the
+/// first error.
 async fn keep_asking(address: SocketAddr, stop: Arc<AtomicBool>, count: Arc<AtomicUsize>) -> Result<(), String> {
     let mut stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
     while !stop.load(Relaxed) {
@@ -42,12 +43,12 @@ async fn rotate(protocol: Protocol) {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, waiting).await.expect("requests go on");
+        timeout(PATIENCE, waiting).await.expect("requests keep succeeding");
     };
     let mut authority = old;
     for _ in 0..3 {
         more(100).await;
-        // as the servers do it: both roots first, then new leaves, then the old root goes
+        // Rotate as the servers do: trust both roots, issue new leaves, then remove the old root.
         let next = Authority::new(DOMAIN);
         let both = [authority.root.clone(), next.root.clone()];
         let steps = [(&authority, &both[..]), (&next, &both[..]), (&next, &both[1..])];
@@ -67,7 +68,7 @@ async fn rotate(protocol: Protocol) {
     }
 }
 
-/// Memory of this process, bytes.
+/// Returns the resident memory of this process in bytes.
 fn resident() -> usize {
     let text = std::fs::read_to_string("/proc/self/statm").expect("statistics");
     text.split(' ').nth(1).expect("a number").parse::<usize>().expect("a number") * 4096
@@ -81,10 +82,10 @@ async fn a_hundred_idle_proxies_need_little() {
     for _ in 0..50 {
         let db = server(authority.identity("db"), Protocol::Http, only(&["web"]), application);
         let web = client(authority.identity("web"), Protocol::Http, vec![target("db", &[db.address("public").await])]);
-        // each has served a request and keeps the connection
+        // Each proxy has served a request and keeps the connection open.
         let mut stream = TcpStream::connect(web.address("db").await).await.expect("a connection");
         stream.write_all(b"GET /status/204 HTTP/1.1\r\nhost: db\r\n\r\n").await.expect("written");
-        assert_eq!(timeout(PATIENCE, stream.read_u8()).await.expect("in time").expect("an answer"), b'H');
+        assert_eq!(timeout(PATIENCE, stream.read_u8()).await.expect("in time").expect("a response"), b'H');
         all.push((web, db, stream));
     }
     let each = resident().saturating_sub(before) / 100;

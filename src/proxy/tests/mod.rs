@@ -1,4 +1,5 @@
-//! Proxies on loopback with certificates made here: a service behind its proxy, and a caller behind another one.
+//! Test harness: proxies on loopback with a test CA, one in front of a service and one in front of
+//! its client.
 
 mod gateways;
 mod http;
@@ -26,10 +27,10 @@ use tribune_tls::x509::{Issuer, Key, Request, Usage, pem_text};
 /// The trust domain of most tests.
 pub const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
-/// Longer than anything may take.
+/// Upper bound for any wait in these tests.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// An authority that makes certificates of the mesh.
+/// A CA that issues mesh certificates.
 pub struct Authority {
     domain: String,
     issuer: Issuer,
@@ -46,21 +47,21 @@ impl Authority {
             ..Request::new(Usage::Authority(None), now - 60, now + 3600)
         };
         let root = request.self_signed(&key).expect("a certificate");
-        let issuer = Issuer::new(&root, key).expect("an authority");
+        let issuer = Issuer::new(&root, key).expect("a CA");
         Authority { domain: domain.into(), issuer, root: pem_text("CERTIFICATE", &root) }
     }
 
-    /// A service that trusts this authority alone.
+    /// Issues the identity of a service that trusts only this CA.
     pub fn identity(&self, service: &str) -> Identity {
         self.signed(&uri(&self.domain, service))
     }
 
-    /// The same with any URI.
+    /// Issues an identity with any URI.
     pub fn signed(&self, uri: &str) -> Identity {
         self.named(uri, &[])
     }
 
-    /// The same with names of hosts.
+    /// Issues an identity with a URI and DNS names.
     pub fn named(&self, uri: &str, hosts: &[&str]) -> Identity {
         let (key, text) = Key::generate().expect("a key");
         let now = chrono::Utc::now().timestamp();
@@ -101,14 +102,14 @@ impl Side {
         self.change(|state| change(Arc::make_mut(state.clusters.get_mut(name).expect("a cluster"))));
     }
 
-    /// Waits until the last change holds.
+    /// Waits until the proxy has applied the last change.
     pub async fn settled(&self) {
         let (told, mut status) = (self.state.borrow().clone(), self.proxy.status());
         let holds = status.wait_for(|status| Arc::ptr_eq(&status.holds, &told));
         timeout(PATIENCE, holds).await.expect("in time").expect("the proxy runs");
     }
 
-    /// Where a listener is.
+    /// Waits until a listener is bound and returns its address.
     pub async fn address(&self, name: &str) -> SocketAddr {
         let mut status = self.proxy.status();
         let found = timeout(PATIENCE, status.wait_for(|status| status.listening.contains_key(name))).await;
@@ -116,7 +117,7 @@ impl Side {
     }
 }
 
-/// An address of its own for each listener, with a port that the system chooses.
+/// Returns a unique loopback address with an ephemeral port.
 pub fn place() -> Bind {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [high, low] = NEXT.fetch_add(1, Relaxed).to_be_bytes();
@@ -155,7 +156,7 @@ pub fn cluster(protocol: Protocol, targets: Vec<Target>) -> Arc<Cluster> {
     })
 }
 
-/// The instances of a service behind their proxies.
+/// Builds a target whose instances are the given sidecar proxies.
 pub fn target(service: &str, proxies: &[SocketAddr]) -> Target {
     let peer = Peer { sni: format!("{service}.default.dc1.internal.{DOMAIN}"), ids: vec![uri(DOMAIN, service)] };
     Target {
@@ -171,19 +172,19 @@ pub fn rule(service: Option<&str>, verdict: Verdict) -> Rule {
     Rule { name: format!("{} => db", service.unwrap_or("*")), source, verdict }
 }
 
-/// The `mesh` entry with this content.
+/// Parses a `mesh` entry.
 pub fn mesh(entry: serde_json::Value) -> Arc<MeshDefaults> {
     let entry = ConfigEntry::read(entry).expect("an entry");
-    Arc::new(MeshDefaults::of(&entry).expect("one of the mesh").clone())
+    Arc::new(MeshDefaults::of(&entry).expect("a mesh entry").clone())
 }
 
-/// Only these may come in.
+/// Allows only these services.
 pub fn only(services: &[&str]) -> Accept {
     let rules = services.iter().map(|service| rule(Some(service), Verdict::Always(Action::Allow))).collect();
     Accept::Mesh(Arc::new(Rules { rules, default: Action::Deny }))
 }
 
-/// The proxy in front of an application.
+/// Starts the proxy in front of an application.
 pub fn server(identity: Identity, protocol: Protocol, accept: Accept, application: SocketAddr) -> Side {
     let local = Target { name: "local_app".into(), endpoints: vec![endpoint(application)], ..Target::default() };
     Side::start(ProxyState {
@@ -195,7 +196,7 @@ pub fn server(identity: Identity, protocol: Protocol, accept: Accept, applicatio
     })
 }
 
-/// The proxy of a program that calls `db`.
+/// Starts the proxy of a client that calls `db`.
 pub fn client(identity: Identity, protocol: Protocol, targets: Vec<Target>) -> Side {
     Side::start(ProxyState {
         identity: Some(Arc::new(identity)),
@@ -206,7 +207,7 @@ pub fn client(identity: Identity, protocol: Protocol, targets: Vec<Target>) -> S
     })
 }
 
-/// A program that greets with its name and then repeats what it hears.
+/// Starts a server that sends its name and then echoes its input.
 pub async fn parrot(name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -223,7 +224,7 @@ pub async fn parrot(name: &'static str) -> SocketAddr {
     address
 }
 
-/// Connects, and reads the greeting; empty when the connection is closed before.
+/// Connects and reads the greeting, which is empty if the connection is closed first.
 pub async fn greeted(address: SocketAddr, length: usize) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     let mut greeting = Vec::new();
@@ -231,7 +232,7 @@ pub async fn greeted(address: SocketAddr, length: usize) -> (TcpStream, String) 
     (stream, String::from_utf8(greeting).expect("text"))
 }
 
-/// Sends a word and reads it back.
+/// Sends a string and returns whether it is echoed.
 pub async fn repeats(stream: &mut TcpStream, word: &str) -> bool {
     let mut heard = vec![0; word.len()];
     let asked = async {

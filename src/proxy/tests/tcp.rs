@@ -1,4 +1,4 @@
-//! Connections into which nobody looks.
+//! Tests for TCP proxying.
 
 use super::*;
 use std::time::Instant;
@@ -41,7 +41,7 @@ async fn a_new_rule_closes_connections_within_a_tenth_of_a_second_and_no_others(
         db.listener(|listener| listener.accept = only(&["web", "api"]));
         db.settled().await;
     }
-    // what a busy machine adds is not counted
+    // Take the minimum, to exclude delays from a busy machine.
     let least = times.into_iter().min().expect("five");
     assert!(least < Duration::from_millis(100), "{least:?}");
 }
@@ -80,7 +80,7 @@ async fn another_service_gets_nothing_while_an_instance_is_healthy() {
     assert_eq!(reached().await, "3");
     healthy([true, false]);
     web.settled().await;
-    assert_eq!(reached().await, "1", "and back");
+    assert_eq!(reached().await, "1", "traffic fails back");
 }
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn a_proxy_that_stops_lets_connections_finish_and_takes_no_more() {
     assert!(repeats(&mut stream, "last words").await && !stopping.is_finished());
     drop(stream);
     timeout(PATIENCE, stopping).await.expect("in time").expect("no panic");
-    // with no time to finish, connections are closed
+    // Without a grace period, connections are closed.
     let web = client(authority.identity("web"), Protocol::Tcp, vec![target("db", &[db.address("public").await])]);
     let (mut stream, _) = greeted(web.address("db").await, 2).await;
     web.proxy.stop(Duration::ZERO).await;

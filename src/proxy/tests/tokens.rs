@@ -1,4 +1,4 @@
-//! Rules that ask for tokens.
+//! Tests for intentions that require JWTs.
 
 use super::http::{ask, pair};
 use super::*;
@@ -35,7 +35,7 @@ fn needs(claims: &[(&str, &str)]) -> JwtRequirement {
     JwtRequirement { providers: vec![JwtSource { name: "okta".into(), verify_claims }] }
 }
 
-/// `web` needs a token for everything, and one that says more for `/admin`.
+/// Requires a token from `web` for every path, and an admin claim for `/admin`.
 fn rules(signer: &Signer) -> Accept {
     let permission = |action, path: &str| Permission {
         action,
