@@ -42,11 +42,11 @@ const ELECTIONS_BEFORE_ERROR: u32 = 3;
 /// Whether a server can be added to this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Affiliation {
-    /// It is empty or has the ID of this cluster.
+    /// The server is empty or has the ID of this cluster.
     Compatible,
-    /// It has no cluster ID to compare: it runs an older version, or its data is from one.
+    /// The server has no cluster ID to compare: it runs an older version, or its data is from one.
     Unknown,
-    /// It belongs to another cluster.
+    /// The server belongs to another cluster.
     Foreign,
 }
 
@@ -63,7 +63,8 @@ impl Raft {
     /// commit point: until then no server has a log, and any of them can start over.
     ///
     /// # Errors
-    /// A peer is unreachable, has Raft state, or is reserved for another bootstrap.
+    /// Returns an error if a peer is unreachable, has Raft state, or is reserved for another
+    /// bootstrap.
     pub fn bootstrap<'a>(&'a self, peers: &'a [Peer]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             if self.has_state().await {
@@ -113,7 +114,7 @@ impl Raft {
     /// Queries a server before it is added. Both servers log it if their clusters differ.
     ///
     /// # Errors
-    /// The server is unreachable.
+    /// Returns an error if the server is unreachable.
     pub fn affiliation<'a>(&'a self, peer: &'a Peer) -> BoxFuture<'a, Result<Affiliation>> {
         Box::pin(async move {
             match self.control(peer, Request::Probe).await? {

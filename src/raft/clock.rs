@@ -1,4 +1,5 @@
-//! When the engine has to look at the time. Left to itself it does so fifty times a second on every server, which was most of what a quiet cluster cost.
+//! Drives openraft's ticks and heartbeats on demand. By default openraft ticks 50 times a second on
+//! every server, which was most of an idle cluster's CPU use.
 
 use super::start::HEARTBEAT;
 use super::{Raft, is_alone};
@@ -17,7 +18,8 @@ fn is_quiet_phase(without_quorum: Duration, election_limit: Duration) -> bool {
     (without_quorum.as_millis() / election_limit.as_millis()) % 2 == 1
 }
 
-/// Sends the heartbeats of a leader, and lets the engine's own clock run only while an election may be near. Ends with the engine.
+/// Sends the leader's heartbeats, and enables openraft's ticks only while an election may be due.
+/// Ends when openraft stops.
 pub(crate) async fn run(raft: Raft) {
     let (engine, lease) = (&raft.0.engine, raft.0.config.lease());
     let mut roles = engine.server_metrics();
@@ -27,7 +29,7 @@ pub(crate) async fn run(raft: Raft) {
             let role = roles.borrow_watched();
             (role.state, is_alone(&role.membership_config, raft.0.id))
         };
-        // nobody stands for election within the lease of a leader
+        // No server starts an election during the leader's lease.
         let lease_left = (*raft.0.heard.lock()).and_then(|heard| lease.checked_sub(heard.elapsed()));
         let lease_left = lease_left.filter(|left| !left.is_zero());
         let (ticks, pause) = match (state, lease_left) {

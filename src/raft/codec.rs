@@ -1,5 +1,5 @@
-//! Our own encodings of log entries, votes, memberships and messages between servers. All integers are big endian; every
-//! top-level value opens with a version byte.
+//! Tribune's binary encoding of Raft log entries, votes, memberships and RPC messages. All integers
+//! are big endian, and every top-level value starts with a version byte.
 //!
 //! | value | layout |
 //! |---|---|
@@ -21,7 +21,7 @@ use std::fmt;
 use std::io;
 use uuid::Uuid;
 
-/// Version of everything here.
+/// The encoding version.
 const VERSION: u8 = 1;
 
 /// First byte of a stamp. It takes the place of the version, so older servers respond with [`TOO_NEW`].
@@ -30,7 +30,7 @@ const STAMP: u8 = 2;
 /// The error for an unknown version. Servers recognize older ones by it, so it must not change.
 pub(crate) const TOO_NEW: &str = "written by a version of this program that is too new";
 
-/// Bytes that are not what this module writes.
+/// The input is not a valid encoding.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Malformed(pub &'static str);
 
@@ -59,32 +59,32 @@ impl Reader {
     }
 
     pub fn u8(&mut self) -> Decoded<u8> {
-        self.need(1, "cut byte")?;
+        self.need(1, "truncated byte")?;
         Ok(self.0.get_u8())
     }
 
     pub fn u16(&mut self) -> Decoded<u16> {
-        self.need(2, "cut number")?;
+        self.need(2, "truncated number")?;
         Ok(self.0.get_u16())
     }
 
     pub fn u32(&mut self) -> Decoded<u32> {
-        self.need(4, "cut number")?;
+        self.need(4, "truncated number")?;
         Ok(self.0.get_u32())
     }
 
     pub fn u64(&mut self) -> Decoded<u64> {
-        self.need(8, "cut number")?;
+        self.need(8, "truncated number")?;
         Ok(self.0.get_u64())
     }
 
     pub fn bytes(&mut self, len: usize) -> Decoded<Bytes> {
-        self.need(len, "cut bytes")?;
+        self.need(len, "truncated bytes")?;
         Ok(self.0.split_to(len))
     }
 
     pub fn uuid(&mut self) -> Decoded<Uuid> {
-        self.need(16, "cut id")?;
+        self.need(16, "truncated ID")?;
         Ok(Uuid::from_u128(self.0.get_u128()))
     }
 
@@ -96,7 +96,7 @@ impl Reader {
         match self.u8()? {
             0 => Ok(None),
             1 => self.log_id().map(Some),
-            _ => Err(Malformed("flag of a log id")),
+            _ => Err(Malformed("invalid log ID flag")),
         }
     }
 
@@ -125,7 +125,7 @@ impl Reader {
     }
 
     fn end(&self) -> Decoded<()> {
-        if self.0.is_empty() { Ok(()) } else { Err(Malformed("bytes behind the end")) }
+        if self.0.is_empty() { Ok(()) } else { Err(Malformed("trailing bytes")) }
     }
 }
 
@@ -196,7 +196,7 @@ pub(crate) fn get_vote(from: &mut Reader) -> Decoded<Vote> {
     Ok(Vote { leader_id: leader, committed: granted == 1 })
 }
 
-/// Bytes of a vote on its own.
+/// Encodes a standalone vote.
 pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
     let mut out = Vec::with_capacity(26);
     put_vote(&mut out, vote);
@@ -266,7 +266,7 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
     }
 }
 
-/// Bytes that [`put_entry`] adds, close enough to reserve and to bound caches.
+/// Estimates the size that [`put_entry`] writes, for reserving buffers and bounding caches.
 pub(crate) fn entry_size(entry: &Entry) -> usize {
     18 + match &entry.payload {
         Payload::Blank => 0,
@@ -275,7 +275,7 @@ pub(crate) fn entry_size(entry: &Entry) -> usize {
     }
 }
 
-/// Bytes that an entry keeps on disk: an archive that it names counts as well.
+/// Returns the disk space that an entry uses, including the archive that it references.
 pub(crate) fn disk_size(entry: &Entry) -> u64 {
     let archive = match &entry.payload {
         Payload::Normal(proposal) if proposal.kind == ProposalKind::Archive => ArchiveId::decode(&proposal.bytes),
@@ -284,7 +284,7 @@ pub(crate) fn disk_size(entry: &Entry) -> u64 {
     entry_size(entry) as u64 + archive.map_or(0, |archive| archive.size)
 }
 
-/// Reads a log entry that fills `bytes`; its body shares them.
+/// Decodes a log entry that spans all of `bytes`, without copying its body.
 pub(crate) fn get_entry(bytes: Bytes) -> Decoded<Entry> {
     let mut from = Reader(bytes);
     from.version()?;
@@ -300,12 +300,12 @@ pub(crate) fn get_entry(bytes: Bytes) -> Decoded<Entry> {
             from.end()?;
             Payload::Membership(membership)
         }
-        _ => return Err(Malformed("kind of entry")),
+        _ => return Err(Malformed("unknown entry type")),
     };
     Ok(Entry { log_id, payload })
 }
 
-/// What one server asks another.
+/// A Raft RPC request. Each variant lists its type byte and fields.
 pub(crate) enum Request {
     /// 1: vote, previous log id, leader's commit, count u32, each entry with a u32 length.
     Append(openraft::raft::AppendEntriesRequest<super::engine::TypeConfig>),
@@ -315,7 +315,8 @@ pub(crate) enum Request {
     PreVote(openraft::raft::VoteRequest<super::engine::TypeConfig>),
     /// 4: vote of the leader, uuid, last log id.
     Transfer(openraft::raft::TransferLeaderRequest<super::engine::TypeConfig>),
-    /// 5: term, uuid of the leader, archive id; the archive of a restore is to be fetched from that leader.
+    /// 5: term, uuid of the leader, archive id; requests that the receiver fetch a restore archive
+    /// from that leader.
     Hold { term: u64, leader: Uuid, archive: ArchiveId },
     /// 6: queries whether the receiver is empty, a member of the sender's cluster, or foreign.
     Probe,
@@ -397,14 +398,14 @@ impl Request {
             6 => Request::Probe,
             7 => Request::Reserve,
             8 => Request::Admit { nonce: from.uuid()?, cluster: from.cluster_id()?, fence: from.fence()? },
-            _ => return Err(Malformed("kind of request")),
+            _ => return Err(Malformed("unknown request type")),
         };
         from.end()?;
         Ok(request)
     }
 }
 
-/// Appends what `write` writes behind its length.
+/// Appends the output of `write`, prefixed with its length.
 pub(crate) fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let at = out.len();
     out.put_u32(0);
@@ -426,10 +427,10 @@ fn get_vote_request(from: &mut Reader) -> Decoded<openraft::raft::VoteRequest<su
     Ok(request)
 }
 
-/// What the other answers.
+/// A Raft RPC response. Each variant lists its type byte and fields.
 #[derive(Debug)]
 pub(crate) enum Response {
-    /// 0: text; the request could not be served.
+    /// 0: error message; the request failed.
     Failed(String),
     /// 1: entries are stored.
     Appended,
@@ -441,7 +442,7 @@ pub(crate) enum Response {
     HigherVote(Vote),
     /// 5: vote, granted u8, last log id.
     Vote(openraft::raft::VoteResponse<super::engine::TypeConfig>),
-    /// 6: leadership will be taken.
+    /// 6: the leadership transfer was accepted.
     Transferring,
     /// 7: vote of the receiver of a snapshot.
     Snapshot(Vote),
@@ -529,7 +530,7 @@ impl Response {
             10 => Response::Foreign { cluster: from.uuid()? },
             11 => Response::Member { cluster: from.cluster_id()?, term: from.u64()?, last: from.optional_log_id()? },
             12 => Response::Admitted,
-            _ => return Err(Malformed("kind of response")),
+            _ => return Err(Malformed("unknown response type")),
         };
         from.end()?;
         Ok(response)

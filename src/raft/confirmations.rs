@@ -1,5 +1,5 @@
-//! Reads that want the leadership confirmed share a round to the quorum: those that come while one is under way wait for the next, which
-//! begins after all of them were asked (Raft dissertation 6.4).
+//! Batches ReadIndex requests (Raft dissertation 6.4). A read that arrives during a round waits for
+//! the next one, which keeps it linearizable.
 
 use super::{Raft, STOPPED};
 use openraft::ReadPolicy;
@@ -7,11 +7,12 @@ use openraft::errors::RaftError as EngineError;
 use tokio::sync::{mpsc, oneshot};
 use tribune_types::{Error, Result};
 
-/// Who waits for a round.
+/// A read that is waiting for a ReadIndex round.
 pub(crate) type Asker = oneshot::Sender<Result<()>>;
 
 impl Raft {
-    /// Waits for a round that begins after now, and until everything committed before it is applied.
+    /// Waits for a ReadIndex round that starts after this call, and until all entries committed
+    /// before it are applied.
     pub(crate) async fn confirm(&self) -> Result<()> {
         let (asker, confirmed) = oneshot::channel();
         self.0.confirmations.send(asker).map_err(|_| Error::new(STOPPED))?;
@@ -19,7 +20,7 @@ impl Raft {
     }
 }
 
-/// Makes the rounds until the server stops.
+/// Runs ReadIndex rounds until the server stops.
 pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Asker>) {
     let mut askers = Vec::new();
     loop {
@@ -35,7 +36,7 @@ pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Asker>) {
                 Err(EngineError::APIError(_)) => Err(Error::no_leader()),
                 Err(EngineError::Fatal(error)) => Err(Error::new(error.to_string())),
             },
-            // a round that nobody waits for any more keeps no other from beginning
+            // Abandon a round whose waiters are all gone, so that it cannot block the next one.
             () = all_gone(&mut askers) => Err(Error::no_leader()),
         };
         askers.drain(..).for_each(|asker| drop(asker.send(confirmed.clone())));

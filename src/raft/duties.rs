@@ -1,4 +1,5 @@
-//! What goes on beside proposals: watching who leads, taking snapshots, purging the log, keeping the own address current.
+//! Background tasks: tracking leadership, taking snapshots, compacting the log and keeping the
+//! local address up to date.
 
 use super::engine::ServerNode;
 use super::log::LOOK_BYTES;
@@ -21,22 +22,22 @@ static CANDIDATE: Counter = Counter::new("raft.state.candidate");
 static FOLLOWER: Counter = Counter::new("raft.state.follower");
 static LAST_CONTACT: Sample = Sample::new("raft.leader.lastContact");
 
-/// Bytes of entries kept behind a snapshot for servers that lag.
+/// Maximum bytes of log entries retained before a snapshot, for lagging followers.
 const TRAILING_BYTES: u64 = 64 << 20;
 
-/// Bytes that the log must be able to give back for a snapshot that is only taken to make room.
+/// Minimum bytes that log compaction must reclaim to justify a snapshot when disk space is low.
 const WORTH: u64 = 1 << 20;
 
-/// Pause after a snapshot that could not be written.
+/// Backoff after a failed snapshot.
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// Longest wait until the consensus library has taken note of a snapshot.
+/// Timeout for openraft to register a new snapshot.
 const NOTED_LIMIT: Duration = Duration::from_secs(30);
 
-/// A new leader hears from a quorum within about this time.
+/// Poll interval while a new leader waits for its first quorum acknowledgement.
 const ACKNOWLEDGED_SOON: Duration = Duration::from_millis(5);
 
-/// A leader without others looks after itself in this time. What changes its configuration wakes it.
+/// Poll interval of a single-server leader. A configuration change wakes it earlier.
 const ALONE: Duration = Duration::from_secs(5);
 
 /// Starts the tasks. They end with [`Raft::shutdown`].
@@ -45,8 +46,8 @@ pub(crate) fn start(raft: &Raft) {
     tokio::spawn(keep_snapshots(raft.0.clone()));
 }
 
-/// Publishes changes of [`Raft::is_leader`]. Elections wake it; acknowledgements of a quorum, or their absence, are looked at
-/// by the clock, because waking with each of them would cost every commit something.
+/// Publishes changes of [`Raft::is_leader`]. Elections wake this task. Quorum acknowledgements are
+/// polled, because waking for each one would slow down every commit.
 async fn watch_leadership(raft: Raft) {
     let mut stop = raft.0.stop.subscribe();
     let mut elections = raft.0.engine.server_metrics();
@@ -70,7 +71,7 @@ async fn watch_leadership(raft: Raft) {
         if changed && leads {
             tokio::spawn(announce_address(raft.clone()));
         } else if changed {
-            // what it knows is as new as its leadership was
+            // A former leader's state is current as of the moment it lost leadership.
             *raft.0.heard.lock() = Some(Instant::now());
         }
         if *stop.borrow() {
@@ -86,7 +87,7 @@ async fn watch_leadership(raft: Raft) {
         tokio::select! {
             changed = elections.changed() => if changed.is_err() {
                 if !*stop.borrow() {
-                    raft.0.failure.send_replace(raft.broken().or_else(|| Some("the consensus ended".into())));
+                    raft.0.failure.send_replace(raft.broken().or_else(|| Some("Raft stopped unexpectedly".into())));
                 }
                 raft.0.leadership.send_replace(false);
                 return;
@@ -99,7 +100,7 @@ async fn watch_leadership(raft: Raft) {
 }
 
 impl Raft {
-    /// Why nothing can be expected of this server any more.
+    /// Returns the fatal error that stopped Raft on this server, if any.
     fn broken(&self) -> Option<String> {
         if self.0.log.is_broken() {
             return Some("the raft log cannot be written any more".into());
@@ -108,7 +109,7 @@ impl Raft {
     }
 }
 
-/// Counts changes of what this server is, and says how long the other voters have been silent to a leader.
+/// Updates the role change counters and, on a leader, the last contact metric of each voter.
 fn count_role(raft: &Raft, role: &mut Option<ServerState>) {
     let now = raft.metrics(|metrics| metrics.state);
     if *role != Some(now) {
@@ -130,7 +131,7 @@ fn count_role(raft: &Raft, role: &mut Option<ServerState>) {
     }
 }
 
-/// Writes the own address into the configuration when the log knows another one.
+/// Updates this server's address in the Raft configuration if it has changed.
 async fn announce_address(raft: Raft) {
     let (id, address) = (raft.0.id, raft.0.config.address.clone());
     let known = raft.configuration().1.into_iter().find(|peer| peer.id == id.to_string());
@@ -142,17 +143,18 @@ async fn announce_address(raft: Raft) {
         tracing::warn!(
             target: "agent.server.raft",
             %error,
-            "the own address could not be written to the raft configuration",
+            "failed to update this server's address in the raft configuration",
         );
     }
 }
 
-/// Takes a snapshot whenever enough was written (`spec/semantics.md` 12.1), and earlier when space runs low.
+/// Takes a snapshot whenever enough entries were written (`spec/semantics.md` 12.1), or earlier if
+/// disk space is low.
 async fn keep_snapshots(inner: Arc<Inner>) {
     let mut stop = inner.stop.subscribe();
     let mut rules = inner.snapshot_rules.subscribe();
     loop {
-        // servers of a cluster shall not all do this at the same moment
+        // Add jitter so that the servers do not all snapshot at the same time.
         let pause = rules.borrow_and_update().interval.mul_f64(1.0 + tribune_env::rng().random::<f64>());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -175,7 +177,7 @@ async fn keep_snapshots(inner: Arc<Inner>) {
     }
 }
 
-/// What the log and the disk ask for.
+/// The maintenance that the log size and free disk space call for.
 enum Need {
     None,
     Snapshot,
@@ -191,7 +193,7 @@ fn need(inner: &Inner) -> Need {
     }
     let covered = newest.and_then(|meta| Position::from_meta(&meta).ok()).map_or(0, |at| at.applied.index + 1);
     let entries = inner.progress.applied().saturating_sub(index);
-    // a large state is not written again for a small part of it
+    // Do not rewrite a large state for a comparatively small amount of log.
     match entries >= inner.snapshot_rules.borrow().threshold
         || inner.log.bytes_from(covered) >= LOOK_BYTES.max(size / 2)
     {
@@ -200,7 +202,8 @@ fn need(inner: &Inner) -> Need {
     }
 }
 
-/// Takes a snapshot and removes the part of the log that is not needed any more; false when it could not be written.
+/// Takes a snapshot and purges the log entries that are no longer needed. Returns whether the
+/// snapshot succeeded.
 pub(crate) async fn snapshot_and_purge(inner: &Arc<Inner>) -> bool {
     let taken = take_snapshot(inner).await;
     match &taken {
@@ -210,8 +213,8 @@ pub(crate) async fn snapshot_and_purge(inner: &Arc<Inner>) -> bool {
     taken.is_ok()
 }
 
-/// The same with nothing left behind the snapshot: neither entries for servers that lag nor the older snapshot, which would need
-/// them. False when it could not be written.
+/// Takes a snapshot, purges all entries that it covers and deletes the older snapshot, which would
+/// need them. Returns whether the snapshot succeeded.
 pub(crate) async fn make_room(inner: &Arc<Inner>) -> bool {
     inner.snapshots.drop_older();
     let taken = take_snapshot(inner).await.and_then(|stored| Position::from_meta(&stored.meta).map_err(Error::new));
@@ -228,7 +231,8 @@ pub(crate) async fn make_room(inner: &Arc<Inner>) -> bool {
     }
 }
 
-/// A snapshot of the present state. Written beside the consensus library, which stops for good when it cannot write one.
+/// Takes a snapshot of the current state. It is written outside of openraft, which shuts down
+/// permanently if a snapshot fails.
 pub(crate) async fn take_snapshot(inner: &Arc<Inner>) -> Result<StoredSnapshot, Error> {
     let _one_at_a_time = inner.snapshotting.lock().await;
     let stopped = |error: &dyn std::fmt::Display| Error::new(error.to_string());
@@ -251,8 +255,8 @@ pub(crate) async fn take_snapshot(inner: &Arc<Inner>) -> Result<StoredSnapshot, 
     Ok(stored)
 }
 
-/// Removes entries behind the trailing ones. Entries since the older snapshot stay: should the newer one turn out to be
-/// damaged, the older one and the log give the same state.
+/// Purges the log except for the trailing entries. Entries since the older snapshot are kept, so
+/// that the state can be rebuilt if the newer snapshot is corrupt.
 async fn purge(inner: &Arc<Inner>) {
     let (Some(newest), Some(oldest)) = (inner.snapshots.newest(), inner.snapshots.oldest_retained()) else { return };
     let position = |snapshot: &StoredSnapshot| Position::from_meta(&snapshot.meta).map(|at| at.applied.index);
@@ -267,6 +271,6 @@ async fn purge_to(inner: &Arc<Inner>, upto: u64) {
         return;
     }
     if let Err(error) = inner.engine.trigger().purge_log(upto).await {
-        tracing::warn!(target: "agent.server.raft", %error, "the raft log could not be purged");
+        tracing::warn!(target: "agent.server.raft", %error, "failed to purge the raft log");
     }
 }

@@ -1,4 +1,4 @@
-//! Types that configure the consensus library. They stay inside this room.
+//! The openraft type configuration and aliases. These types are private to this crate.
 
 use bytes::Bytes;
 use std::fmt;
@@ -8,12 +8,13 @@ use tribune_types::bounds::NOT_STORED;
 use tribune_types::{Error, msgpack};
 use uuid::Uuid;
 
-/// What a log entry of ours carries.
+/// The kind of payload in a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalKind {
     /// An encoded [`Command`].
     Command,
-    /// A whole snapshot archive that replaces the state, as logs from before [`ProposalKind::Archive`] have it.
+    /// A whole snapshot archive that replaces the state. Only found in logs that predate
+    /// [`ProposalKind::Archive`].
     Restore,
     /// The id of an archive that replaces the state ([`super::restores`]).
     Archive,
@@ -27,10 +28,11 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// A command of this server.
+    /// Encodes a command for the log.
     ///
     /// # Errors
-    /// 400 for one that could not be read again: nothing enters the log that any server or a later start refuses.
+    /// Returns a 400 error if the command could not be decoded again, so that no server ever has an
+    /// unreadable entry in its log.
     pub fn command(command: &Command) -> Result<Proposal, Error> {
         let refused = |error: msgpack::Error| {
             limits::COMMAND.exceeded();
@@ -40,12 +42,13 @@ impl Proposal {
         Ok(Proposal { kind: ProposalKind::Command, bytes })
     }
 
-    /// What came from disk or from another server.
+    /// Wraps a payload that was read from disk or received from another server.
     pub fn encoded(kind: ProposalKind, bytes: Bytes) -> Proposal {
         Proposal { kind, bytes }
     }
 
-    /// The command in it. Also the server that proposed it applies what the log says, so that all have the same state.
+    /// Decodes the command. The proposing server also applies the decoded form, so that all servers
+    /// reach the same state.
     pub fn read_command(&self) -> Result<Command, DecodeError> {
         Command::decode(&self.bytes)
     }
@@ -63,10 +66,10 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What the configuration knows of a server besides its id.
+/// The per-server data in the Raft configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerNode {
-    /// `ip:port`, the last one known to the log.
+    /// The last `ip:port` recorded in the log.
     pub address: String,
 }
 
@@ -76,7 +79,7 @@ pub(crate) struct ServerNode {
 pub(crate) type Runtime = openraft::rt::deterministic_rng::DeterministicRng<openraft::impls::TokioRuntime>;
 
 openraft::declare_raft_types!(
-    /// Servers are UUIDs, a term has at most one leader.
+    /// The openraft type configuration: node IDs are UUIDs, and each term has at most one leader.
     pub(crate) TypeConfig:
         D = Proposal,
         R = Outcome,
@@ -96,12 +99,12 @@ pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type CommittedLeader = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type Payload = openraft::EntryPayload<Proposal, Uuid, ServerNode>;
 
-/// A log id from its parts.
+/// Builds a log ID from a term and an index.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeader::new(term), index)
 }
 
-/// The term of a log id.
+/// Returns the term of a log ID.
 pub(crate) fn term_of(id: &LogId) -> u64 {
     id.leader_id.term
 }

@@ -1,37 +1,37 @@
-//! Why raft could not start, in words that name the file and say what to do.
+//! Raft startup errors. Each message names the affected file and the remedy.
 
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Raft did not start.
+/// An error that prevents Raft from starting.
 #[derive(Debug)]
 pub enum RaftError {
-    /// Another process holds the log of this data directory.
+    /// Another process has locked the log in this data directory.
     InUse(PathBuf),
     /// A file or directory cannot be read or written.
     Access(PathBuf, io::Error),
-    /// A file does not hold what this server wrote into it.
+    /// A file is corrupt.
     Corrupt {
         /// The file or directory.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the corruption.
         reason: String,
-        /// What an operator can do about it.
+        /// Recovery instructions for the operator.
         advice: &'static str,
     },
     /// The data belongs to a cluster whose version this release does not support.
     UnsupportedVersion(tribune_state::UnsupportedVersion),
-    /// A setting cannot be used.
+    /// A setting is invalid.
     Config(String),
-    /// The consensus engine refused to start.
+    /// openraft failed to start.
     Engine(String),
 }
 
-/// What to do about a damaged log.
-pub(crate) const LOG_ADVICE: &str = "The raft log holds writes that are nowhere else on this server. In a cluster: stop this \
-server, move the directory away and let it join again; the other servers send it everything. A single server: restore the \
-directory from a backup of the disk, or move it away and restore the newest snapshot archive";
+/// Recovery instructions for a corrupt log.
+pub(crate) const LOG_ADVICE: &str = "The raft log holds writes that are not stored anywhere else on this server. In a cluster, \
+stop this server, move the directory away and let it join again; the other servers will replicate all data to it. On a single \
+server, restore the directory from a disk backup, or move it away and restore the newest snapshot archive";
 
 impl RaftError {
     pub(crate) fn corrupt(path: &Path, reason: impl Into<String>) -> RaftError {
@@ -60,7 +60,7 @@ impl fmt::Display for RaftError {
                 path.display()
             ),
             RaftError::Corrupt { path, reason, advice } => {
-                write!(f, "{} is damaged: {reason}. {advice}", path.display())
+                write!(f, "{} is corrupt: {reason}. {advice}", path.display())
             }
             RaftError::UnsupportedVersion(error) => write!(f, "{error}"),
             RaftError::Config(text) | RaftError::Engine(text) => f.write_str(text),

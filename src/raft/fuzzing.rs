@@ -1,11 +1,11 @@
-//! Messages of the consensus and snapshot archives, for `tribune_fuzzing`.
+//! Fuzzing entry points for Raft messages and snapshot archives, used by `tribune_fuzzing`.
 
 use super::archive::{self, KvOptions, Records};
 use super::codec::{Request, Response};
 use bytes::Bytes;
 use tribune_state as state;
 
-/// Decodes a request (even first byte) or an answer (odd).
+/// Round-trips a request (even first byte) or a response (odd).
 pub fn message(data: &[u8]) {
     let Some((side, bytes)) = data.split_first() else { return };
     let bytes = Bytes::copy_from_slice(bytes);
@@ -14,7 +14,7 @@ pub fn message(data: &[u8]) {
         _ => Response::decode(bytes).map(|response| response.encode()).ok(),
     };
     if let Some(encoded) = recode(bytes) {
-        assert_eq!(recode(encoded.clone()), Some(encoded), "a message changes on its way");
+        assert_eq!(recode(encoded.clone()), Some(encoded), "message changed in a round trip");
     }
 }
 
@@ -23,7 +23,7 @@ pub fn archive(data: &[u8]) {
     let verified = archive::verify(data);
     let mut records = Vec::new();
     let read = archive::read(data, &mut records);
-    assert_eq!(verified.is_ok(), read.is_ok(), "two readers of one file");
+    assert_eq!(verified.is_ok(), read.is_ok(), "verify and read disagree");
     let options = KvOptions { depth: 2, filter: String::new() };
     let _ = archive::inspect(data, Some(&options));
 }
@@ -36,7 +36,7 @@ pub fn records(data: &[u8]) {
     state::fuzzing::restore(data);
 }
 
-/// One message of every kind.
+/// Returns one encoded message of every kind.
 pub fn seeds() -> Vec<Vec<u8>> {
     super::samples::samples().into_iter().map(|(side, bytes)| [&[side], &bytes[..]].concat()).collect()
 }

@@ -1,6 +1,6 @@
 //! The cluster ID, and the rules that decide which Raft requests this server handles.
 //!
-//! Raft assumes that a server never forgets its vote or its log, and that all logs descend from one
+//! Raft assumes that a server never loses its vote or its log, and that all logs descend from one
 //! first entry. A replaced disk breaks the first assumption, and a second bootstrap breaks the
 //! other. Two rules restore them:
 //!
@@ -47,7 +47,7 @@ pub(crate) enum LogTopic {
     NoQuorum,
 }
 
-/// What a server stores about its membership, next to its vote.
+/// The membership data that a server stores next to its vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// `None` while the cluster has servers of a version without cluster IDs.
@@ -330,7 +330,7 @@ impl Raft {
     /// does, so that an empty server does not change clusters in the middle.
     ///
     /// # Errors
-    /// The response that rejects the request.
+    /// Returns the response that rejects the request.
     pub(crate) async fn authorize(
         &self,
         stamp: Option<Stamp>,
@@ -377,7 +377,7 @@ impl Raft {
         let Some(cluster) = self.0.local.get().cluster else { return Ok(()) };
         let accepted = match sender.cluster {
             Some(theirs) => theirs == cluster,
-            // a peer that runs an older version, or has not received the ID since its upgrade
+            // A peer that runs an older version, or has not received the ID since its upgrade.
             None => self.metrics(|metrics| metrics.membership_config.get_node(&sender.server).is_some()),
         };
         if accepted {
@@ -416,9 +416,9 @@ impl Raft {
 /// The role in which a server sends a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
-    /// It sends entries or a snapshot.
+    /// The sender replicates entries or a snapshot.
     Leader { vote: Vote, committed: Option<LogId> },
-    /// It requests a vote or a pre-vote.
+    /// The sender requests a vote or a pre-vote.
     Candidate { vote: Vote, last: Option<LogId> },
     /// Any other request of this server.
     Other(Uuid),

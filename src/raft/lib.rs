@@ -1,8 +1,13 @@
-//! Consensus: openraft behind our own module, log and vote on sled, snapshot files and archives.
+//! Raft consensus for Tribune servers, built on openraft.
 //!
-//! Commands go in through [`Raft::propose`], come out applied to the [`Store`], and are on disk on a majority of the voters
-//! before the proposer hears of it. No type of the consensus library leaves this room, and nothing it would serialize by
-//! itself is ever written: log records, votes, memberships and messages have encodings of our own.
+//! [`Raft`] is the handle, started from a [`RaftConfig`] and a [`Transport`] to the other servers.
+//! [`Raft::propose`] returns once a command is durable on a majority of the voters and applied to
+//! the [`Store`]. Linearizable reads use the leader lease ([`Raft::has_lease`]) or ReadIndex
+//! ([`Raft::verify_leader`]). The log is a write-ahead journal in front of sled, and snapshots use
+//! Consul's [`archive`] format.
+//!
+//! No openraft type is exposed or serialized by openraft itself: log records, votes, memberships
+//! and messages all have their own encodings in `codec`.
 
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
@@ -67,14 +72,14 @@ pub use memory_disk::MemoryDisk;
 pub use net::{LentArchive, Transport};
 pub use recovery::PeersFile;
 
-/// When snapshots are taken and what stays of the log; it may change while the server runs.
+/// Settings for snapshots and log compaction. They can be reloaded at runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRules {
-    /// How often the need for a snapshot is looked at.
+    /// How often to check whether a snapshot is due.
     pub interval: Duration,
-    /// New log entries that make a snapshot due.
+    /// Number of new log entries that triggers a snapshot.
     pub threshold: u64,
-    /// Log entries kept behind a snapshot for servers that lag.
+    /// Number of log entries retained before a snapshot, for lagging followers.
     pub trailing_logs: u64,
 }
 
@@ -84,7 +89,7 @@ impl Default for SnapshotRules {
     }
 }
 
-/// Everything raft needs to know.
+/// Settings for starting [`Raft`].
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
     /// Data directory of the agent; raft uses `raft/` in it. `None` keeps everything in memory.
@@ -93,15 +98,15 @@ pub struct RaftConfig {
     pub memory: MemoryDisk,
     /// Node id, a UUID.
     pub node_id: String,
-    /// `ip:port` of the server port.
+    /// The `ip:port` of the RPC port.
     pub address: String,
-    /// Factor on the timings, 1 to 10 (`spec/semantics.md` 12.1).
+    /// Multiplier for the timeouts, from 1 to 10 (`spec/semantics.md` 12.1).
     pub multiplier: u32,
-    /// The short timings of `-dev`.
+    /// Whether to use the short timeouts of `-dev` mode.
     pub dev: bool,
-    /// When snapshots are taken, until [`Raft::configure`].
+    /// Initial snapshot settings; see [`Raft::configure`].
     pub snapshots: SnapshotRules,
-    /// Without any raft state, become the only voter of a new cluster.
+    /// Whether to bootstrap a single-voter cluster if there is no Raft state.
     pub bootstrap: bool,
 }
 
@@ -120,27 +125,27 @@ impl Default for RaftConfig {
     }
 }
 
-/// A server of the raft configuration.
+/// A server in the Raft configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
     /// Node id.
     pub id: String,
-    /// `ip:port`, the last one known to the log.
+    /// The last `ip:port` recorded in the log.
     pub address: String,
-    /// It votes.
+    /// Whether the server is a voter.
     pub voter: bool,
 }
 
 /// A snapshot archive that is on disk, verified and complete.
 #[derive(Debug)]
 pub struct SavedSnapshot {
-    /// Index of the state in it.
+    /// Raft index of the snapshot.
     pub index: Index,
-    /// Its `meta.json`.
+    /// The archive's `meta.json`.
     pub meta: archive::Meta,
-    /// Bytes of the archive.
+    /// Size of the archive in bytes.
     pub size: u64,
-    /// The archive, to be read from its start.
+    /// The archive file, positioned at its start.
     pub file: File,
 }
 
@@ -151,7 +156,7 @@ type Engine = openraft::Raft<TypeConfig, Machine>;
 type Metrics = openraft::RaftMetrics<TypeConfig>;
 type MetricsReceiver = openraft::alias::WatchReceiverOf<TypeConfig, Metrics>;
 
-/// A server's part in the consensus. Clones share it.
+/// A handle to this server's Raft node. Clones share the same node.
 #[derive(Clone)]
 pub struct Raft(Arc<Inner>);
 
@@ -160,7 +165,7 @@ struct Inner {
     metrics: MetricsReceiver,
     id: Uuid,
     config: RaftConfig,
-    /// The rules in force.
+    /// The current snapshot settings.
     snapshot_rules: watch::Sender<SnapshotRules>,
     log: LogStore,
     proposals: mpsc::UnboundedSender<proposals::Waiting>,
@@ -169,25 +174,26 @@ struct Inner {
     snapshots: Arc<Snapshots>,
     transport: Arc<dyn Transport>,
     restores: Arc<Restores>,
-    /// One restore at a time.
+    /// Serializes restores.
     restoring: tokio::sync::Mutex<()>,
-    /// Why this server cannot go on.
+    /// The fatal error that stopped Raft, if any.
     failure: watch::Sender<Option<String>>,
     prepared: Arc<Mutex<Option<StoredSnapshot>>>,
-    /// One snapshot at a time.
+    /// Serializes snapshots.
     snapshotting: tokio::sync::Mutex<()>,
     leadership: watch::Sender<bool>,
     local: Arc<identity::LocalIdentity>,
     /// The same object as `transport`.
     peers: Arc<peers::Peers>,
-    /// Id of the leader as far as it is known.
+    /// ID of the current leader, if known.
     elected: watch::Sender<Option<String>>,
-    /// A leader speaks again after nobody was known to lead.
+    /// Notified when a leader makes contact after a period without a known leader.
     spoken: tokio::sync::Notify,
-    /// Last term in which the leadership was to be handed over. Another server may lead before this one knows, and the engine takes no
-    /// writes and sends no heartbeats any more in it.
+    /// The last term in which a leadership transfer was started. In that term another server may
+    /// become leader before this one knows, and openraft accepts no more writes and sends no
+    /// heartbeats.
     given_up: AtomicU64,
-    /// One change of the configuration at a time.
+    /// Serializes configuration changes.
     changing: tokio::sync::Mutex<()>,
     heard: Mutex<Option<Instant>>,
     /// Age of the state that was loaded from disk, and when that was. `None` if there was no usable state.
@@ -195,7 +201,7 @@ struct Inner {
     stop: watch::Sender<bool>,
 }
 
-/// What is written when the leader is another server before an entry was appended.
+/// Converts an openraft write error. A write to a non-leader becomes `No cluster leader`.
 fn write_error(error: EngineError<TypeConfig, ClientWriteError<TypeConfig>>) -> Error {
     match error {
         EngineError::APIError(ClientWriteError::ForwardToLeader(_)) => Error::no_leader(),
@@ -206,13 +212,13 @@ fn write_error(error: EngineError<TypeConfig, ClientWriteError<TypeConfig>>) -> 
 }
 
 impl Raft {
-    /// Opens the log and the newest snapshot, restores `store`, and takes part in the cluster. A server that is its only
-    /// voter leads a few milliseconds later.
+    /// Opens the log and the newest snapshot, restores `store` and starts Raft without a transport.
+    /// A sole voter becomes leader within a few milliseconds.
     pub fn start(config: RaftConfig, store: Arc<Store>) -> BoxFuture<'static, Result<Raft, RaftError>> {
         Box::pin(async move { Raft::start_with(config, store, Arc::new(net::NoTransport)).await })
     }
 
-    /// The same with a way to other servers.
+    /// Like [`Raft::start`], with a transport to the other servers.
     pub fn start_with(
         config: RaftConfig,
         store: Arc<Store>,
@@ -221,7 +227,7 @@ impl Raft {
         Box::pin(async move { start::start(config, store, transport).await })
     }
 
-    /// Changes when snapshots are taken and what stays of the log, from now on.
+    /// Replaces the snapshot and log compaction settings.
     pub fn configure(&self, rules: SnapshotRules) {
         self.0.snapshot_rules.send_if_modified(|now| std::mem::replace(now, rules) != rules);
     }
@@ -229,8 +235,9 @@ impl Raft {
     /// Appends a command and returns the result of applying it; the command is then on disk on a majority.
     ///
     /// # Errors
-    /// `No cluster leader` on any server but the leader; 400 for a command that is too large or nested too deep; an error
-    /// for a command that is newer than the cluster version.
+    /// Returns `No cluster leader` if this server is not the leader, a 400 error if the command is
+    /// too large or too deeply nested, and an error if the command is newer than the cluster
+    /// version.
     pub fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, Error>> {
         Box::pin(async move {
             if !self.metrics(|metrics| metrics.state == ServerState::Leader) {
@@ -247,7 +254,7 @@ impl Raft {
         })
     }
 
-    /// Returns when this server has not led for some time.
+    /// Returns once this server has not been the leader for a whole election timeout.
     async fn deposed(&self) {
         let mut leadership = self.0.leadership.subscribe();
         loop {
@@ -270,12 +277,12 @@ impl Raft {
         look(&self.0.metrics.borrow_watched())
     }
 
-    /// Index of the oldest entry that the log still has.
+    /// Returns the index of the oldest entry in the log.
     pub fn first_log_index(&self) -> Index {
         self.0.log.first_index()
     }
 
-    /// Node id of this server.
+    /// Returns this server's node ID.
     pub fn id(&self) -> String {
         self.0.id.to_string()
     }
@@ -285,7 +292,7 @@ impl Raft {
         self.0.local.published.subscribe()
     }
 
-    /// This server leads, and has been confirmed by a quorum lately.
+    /// Returns whether this server is the leader and a quorum has acknowledged it recently.
     pub fn is_leader(&self) -> bool {
         self.metrics(|metrics| self.leads(metrics, self.0.config.election_limit()))
     }
@@ -297,7 +304,8 @@ impl Raft {
                 || metrics.last_quorum_acked.is_some_and(|acked| acked.into_inner().elapsed() < within))
     }
 
-    /// The leader that this server follows or is. One that is silent for longer than an election takes is none.
+    /// Returns the current leader, or `None` if it has not been heard from within an election
+    /// timeout.
     pub fn leader(&self) -> Option<Peer> {
         let limit = self.0.config.election_limit();
         let heard = (*self.0.heard.lock()).is_some_and(|heard| heard.elapsed() < limit);
@@ -316,8 +324,8 @@ impl Raft {
         })
     }
 
-    /// This server leads, a quorum confirmed it within the lease (`spec/semantics.md` 11.1, 12.1), and everything that was
-    /// committed before its term is applied.
+    /// Returns whether this server holds the leader lease (`spec/semantics.md` 11.1, 12.1) and has
+    /// applied all entries from earlier terms.
     pub fn has_lease(&self) -> bool {
         let given_up = self.0.given_up.load(Ordering::Acquire);
         self.metrics(|metrics| {
@@ -328,10 +336,12 @@ impl Raft {
         })
     }
 
-    /// Confirms the leadership with a round to a quorum, and waits until everything committed before is applied.
+    /// Confirms leadership with a ReadIndex round, and waits until all previously committed entries
+    /// are applied.
     pub fn verify_leader(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            // a server that decides alone has applied whatever it acknowledged, and nobody else can lead
+            // A sole voter has applied everything it acknowledged, and no other server can become
+            // leader.
             if self.metrics(|metrics| only_voter(&metrics.membership_config, self.0.id)) && self.has_lease() {
                 return Ok(());
             }
@@ -339,27 +349,28 @@ impl Raft {
         })
     }
 
-    /// Waits until everything that is in the log is applied here.
+    /// Waits until all entries in the log are applied locally.
     pub fn barrier(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move { self.0.engine.write_blank().await.map(drop).map_err(write_error) })
     }
 
-    /// Changes of [`Raft::is_leader`].
+    /// Watches [`Raft::is_leader`].
     pub fn leadership(&self) -> watch::Receiver<bool> {
         self.0.leadership.subscribe()
     }
 
-    /// Changes of who leads: the node id of the leader as far as this server knows.
+    /// Watches the node ID of the current leader, as known to this server.
     pub fn elections(&self) -> watch::Receiver<Option<String>> {
         self.0.elected.subscribe()
     }
 
-    /// The log is not empty: this server is, or was, part of a cluster.
+    /// Returns whether this server has Raft state, meaning that it is or was part of a cluster.
     pub fn has_state(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move { self.0.engine.is_initialized().await.unwrap_or(true) })
     }
 
-    /// Time since the leader was last heard; zero on the leader, `None` before the first contact.
+    /// Returns the time since the last contact with the leader: zero on the leader, `None` before
+    /// the first contact.
     pub fn last_contact(&self) -> Option<Duration> {
         if self.is_leader() {
             return Some(Duration::ZERO);
@@ -367,7 +378,7 @@ impl Raft {
         (*self.0.heard.lock()).map(|heard| heard.elapsed())
     }
 
-    /// The same as text: `0`, `12.3ms`, `never`.
+    /// Formats [`Raft::last_contact`] as `0`, `12.3ms` or `never`.
     pub fn last_contact_text(&self) -> String {
         match self.last_contact() {
             Some(Duration::ZERO) => "0".to_owned(),
@@ -382,12 +393,12 @@ impl Raft {
         self.last_contact().or_else(|| self.0.stored_age.map(|(age, loaded)| age + loaded.elapsed()))
     }
 
-    /// The figures of `/v1/agent/self` under `Stats.raft` (`spec/http-api.md` 3.2.1).
+    /// Returns the `Stats.raft` section of `/v1/agent/self` (`spec/http-api.md` 3.2.1).
     pub fn stats(&self) -> BTreeMap<String, String> {
         let (index, peers) = self.configuration();
         let state = self.metrics(|metrics| match metrics.state {
             ServerState::Leader if self.leads(metrics, self.0.config.election_limit()) => "Leader",
-            // the engine stays leader without a quorum
+            // openraft stays in the leader state after losing its quorum.
             ServerState::Leader | ServerState::Candidate => "Candidate",
             ServerState::Shutdown => "Shutdown",
             ServerState::Follower | ServerState::Learner => "Follower",
@@ -426,7 +437,7 @@ impl Raft {
         figures.into_iter().chain(cluster_id).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// Index and servers of the latest configuration.
+    /// Returns the index and servers of the latest configuration.
     pub fn configuration(&self) -> (Index, Vec<Peer>) {
         self.metrics(|metrics| {
             let membership = &metrics.membership_config;
@@ -443,33 +454,33 @@ impl Raft {
         })
     }
 
-    /// Current term.
+    /// Returns the current term.
     pub fn term(&self) -> u64 {
         self.metrics(|metrics| metrics.current_term)
     }
 
-    /// Index of the last entry in the log.
+    /// Returns the index of the last log entry.
     pub fn last_log_index(&self) -> Index {
         self.0.progress.index(self.0.log.last())
     }
 
-    /// Term of the last entry in the log.
+    /// Returns the term of the last log entry.
     pub fn last_log_term(&self) -> u64 {
         self.0.log.last().as_ref().map_or(0, term_of)
     }
 
-    /// Index up to which the store is.
+    /// Returns the index of the last entry applied to the store.
     pub fn applied_index(&self) -> Index {
         self.0.progress.applied()
     }
 
-    /// Index up to which entries are known to be committed.
+    /// Returns the highest index known to be committed.
     pub fn commit_index(&self) -> Index {
         let committed: Option<LogId> = self.metrics(|metrics| metrics.local_committed);
         self.0.progress.index(committed).max(self.applied_index())
     }
 
-    /// Last index that each other server is known to have, by id. Empty on a server that does not lead.
+    /// Returns each other server's match index, by ID. Empty unless this server is the leader.
     pub fn peer_indexes(&self) -> BTreeMap<String, Index> {
         self.metrics(|metrics| {
             let replication = metrics.replication.iter().flatten();
@@ -477,8 +488,9 @@ impl Raft {
         })
     }
 
-    /// Time since each other server last answered this leader, by id. Empty on a server that does not lead. The engine lists the
-    /// leader as well, as if it had answered when it was elected.
+    /// Returns the time since each other server last responded, by ID. Empty unless this server is
+    /// the leader. openraft also lists the leader itself, with the time of its election, so it is
+    /// filtered out.
     pub fn peer_contacts(&self) -> BTreeMap<String, Duration> {
         self.metrics(|metrics| {
             let answered = metrics.heartbeat.iter().flatten();
@@ -487,7 +499,7 @@ impl Raft {
         })
     }
 
-    /// Takes a raft snapshot of the present state and hands its archive out. Writes go on meanwhile.
+    /// Takes a snapshot of the current state and returns its archive. Writes are not blocked.
     pub fn save_snapshot(&self) -> BoxFuture<'_, Result<SavedSnapshot, Error>> {
         Box::pin(async move {
             let stored = duties::take_snapshot(&self.0)
@@ -498,8 +510,8 @@ impl Raft {
         })
     }
 
-    /// Returns when this server cannot take part any more until it is started anew, and says why: its log cannot be written, or
-    /// the consensus ended. Never after [`Raft::shutdown`], and not while the disk is full.
+    /// Waits for a fatal error that requires a restart, such as an unwritable log or openraft
+    /// stopping, and returns it. A full disk and [`Raft::shutdown`] do not count.
     pub fn failure(&self) -> BoxFuture<'_, String> {
         Box::pin(async move {
             let mut failure = self.0.failure.subscribe();
@@ -510,12 +522,12 @@ impl Raft {
         })
     }
 
-    /// Whether the consensus works. Waits for as long as it does not answer.
+    /// Returns whether Raft is healthy. Does not return while openraft is unresponsive.
     pub fn responds(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move { self.0.failure.borrow().is_none() && self.0.engine.is_initialized().await.is_ok() })
     }
 
-    /// Stops taking part; everything acknowledged is on disk.
+    /// Stops Raft. All acknowledged writes are on disk.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.0.stop.send_replace(true);
@@ -530,22 +542,23 @@ impl Raft {
     }
 }
 
-/// What a writer hears whose entry may or may not be committed by the next leader.
+/// The error for a write whose entry may or may not be committed by the next leader.
 const LEADERSHIP_LOST: &str = "leadership lost while committing log";
 
-/// What is heard of a consensus that has ended.
+/// The error for operations after Raft has stopped.
 const STOPPED: &str = "raft stopped";
 
 fn parse_id(id: &str) -> Result<Uuid, Error> {
-    Uuid::parse_str(id).map_err(|_| Error::new(format!("server id {id:?} is no UUID")))
+    Uuid::parse_str(id).map_err(|_| Error::new(format!("server id {id:?} is not a UUID")))
 }
 
-/// There is no server but `id`, not even one without a vote.
+/// Returns whether `id` is the only server, counting non-voters.
 fn is_alone(membership: &StoredMembership, id: Uuid) -> bool {
     membership.nodes().all(|(other, _)| *other == id) && only_voter(membership, id)
 }
 
-/// `id` decides alone. Every read asks for this, and `voter_ids` would make a set of all voters first.
+/// Returns whether `id` is the only voter. Every read calls this, so it avoids `voter_ids`, which
+/// allocates a set.
 fn only_voter(membership: &StoredMembership, id: Uuid) -> bool {
     let mut voters = membership.get_joint_config().iter().flatten();
     voters.next() == Some(&id) && voters.all(|other| *other == id)

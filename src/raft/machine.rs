@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use tribune_state::{Command, DecodeError, Outcome, RestoreError, Store, UnsupportedVersion, version};
 use tribune_types::{Index, KvOp};
 
-/// Entries applied under one publish at most.
+/// Maximum number of entries applied in one batch.
 const BATCH: usize = 512;
 
-/// What others may know of the state machine at any time.
+/// The state machine's progress, readable from any thread.
 #[derive(Debug)]
 pub(crate) struct Progress {
     offset: AtomicU64,
@@ -26,7 +26,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Nothing applied yet.
+    /// Creates the progress of an empty state machine.
     pub fn new() -> Progress {
         Progress {
             offset: AtomicU64::new(FIRST_OFFSET),
@@ -35,17 +35,17 @@ impl Progress {
         }
     }
 
-    /// The cluster version of the applied state.
+    /// Returns the cluster version of the applied state.
     pub fn cluster_version(&self) -> u32 {
         self.cluster_version.load(Ordering::Relaxed)
     }
 
-    /// The index of a position in the log.
+    /// Converts a log ID to the externally visible Raft index.
     pub fn index(&self, id: Option<LogId>) -> Index {
         id.map_or(0, |id| id.index + self.offset.load(Ordering::Relaxed))
     }
 
-    /// Index up to which the store is; 0 at the beginning.
+    /// Returns the last applied index, or 0 if nothing was applied.
     pub fn applied(&self) -> Index {
         self.applied.load(Ordering::Acquire)
     }
@@ -56,10 +56,11 @@ pub(crate) struct Machine {
     store: Arc<Store>,
     snapshots: Arc<Snapshots>,
     progress: Arc<Progress>,
-    /// A snapshot that was written before the consensus library asked for it.
+    /// A snapshot that was written before openraft requested it.
     prepared: Arc<Mutex<Option<StoredSnapshot>>>,
     restores: Arc<Restores>,
-    /// Up to this entry the store has everything, although the entries are still to come.
+    /// The store already reflects all entries up to this one, although openraft has not delivered
+    /// them yet.
     ahead: Option<LogId>,
     applied: Option<LogId>,
     offset: u64,
@@ -67,7 +68,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// A state machine over an empty store, or over one that was restored to `at`.
+    /// Creates a state machine on an empty store, or on one that was restored to `at`.
     pub fn new(
         store: Arc<Store>,
         snapshots: Arc<Snapshots>,
@@ -109,7 +110,8 @@ impl Machine {
         self.membership = membership;
     }
 
-    /// The present state; `None` before the first entry, and while the state is not that of an entry.
+    /// Returns a point-in-time view of the state, or `None` before the first entry and while the
+    /// store is ahead of the log.
     pub fn view(&self) -> Option<View> {
         if self.ahead.is_some() {
             return None;
@@ -120,12 +122,12 @@ impl Machine {
         })
     }
 
-    /// Where a snapshot waits until the consensus library asks for one.
+    /// Returns the slot in which a prepared snapshot waits for openraft to request it.
     pub fn prepared(&self) -> Arc<Mutex<Option<StoredSnapshot>>> {
         self.prepared.clone()
     }
 
-    /// Applies the commands collected so far and answers their proposers.
+    /// Applies the batched commands and sends the outcomes to their proposers.
     async fn flush(&self, batch: &mut Batch) -> io::Result<()> {
         if batch.commands.is_empty() {
             return Ok(());
@@ -145,7 +147,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Replaces the state by the archive that an entry holds or names.
+    /// Replaces the state with the archive that an entry contains or references.
     async fn restore(&mut self, entry: LogId, proposal: Proposal) -> io::Result<Outcome> {
         if proposal.kind == ProposalKind::Restore {
             return Ok(self.restore_from(entry.index, ArchiveBytes::Memory(proposal.bytes)).await);
@@ -157,7 +159,8 @@ impl Machine {
                 Obtained::Archive(place) => {
                     let outcome = self.restore_from(entry.index, place).await;
                     let restores = self.restores.clone();
-                    // what one server refuses all must refuse: a damaged file is no reason
+                    // A restore must fail on all servers or on none, so retry if the local file is
+                    // corrupt.
                     if !matches!(outcome, Outcome::Error(_))
                         || tribune_env::spawn_blocking(move || restores.check(&id))
                             .await
@@ -186,7 +189,7 @@ impl Machine {
                                 target: "agent.server.raft",
                                 entry = entry.index,
                                 %error,
-                                "a snapshot in the place of a restore cannot be used",
+                                "failed to use a snapshot in place of a restore archive",
                             );
                             tokio::time::sleep(AGAIN).await;
                         }
@@ -196,7 +199,7 @@ impl Machine {
         }
     }
 
-    /// Passes over an entry whose effect the store has already; false for any other.
+    /// Skips an entry that the store already reflects. Returns whether it did.
     fn passes_over(&mut self, log_id: LogId, payload: &Payload) -> bool {
         let Some(ahead) = self.ahead else { return false };
         if let Payload::Membership(membership) = payload {
@@ -208,7 +211,8 @@ impl Machine {
         true
     }
 
-    /// Replaces the state by an archive. The index goes above that of the archive (`spec/snapshot.md` 5).
+    /// Replaces the state with an archive and moves the index above the archive's
+    /// (`spec/snapshot.md` 5).
     async fn restore_from(&mut self, log_index: u64, archive: ArchiveBytes) -> Outcome {
         let store = self.store.clone();
         let restored = tribune_env::spawn_blocking(move || {
@@ -230,24 +234,25 @@ impl Machine {
     }
 }
 
-/// A state as of one moment.
+/// A point-in-time view of the state.
 pub(crate) struct View {
     pub at: Position,
     state: tribune_state::Snapshot,
 }
 
 impl View {
-    /// Writes it as a snapshot. Blocks for as long as the disk takes.
+    /// Writes the view as a snapshot. Does blocking I/O.
     pub fn write(&self, snapshots: &Snapshots) -> io::Result<StoredSnapshot> {
         snapshots.write(self.at.to_meta(), |out| self.state.write_to(out))
     }
 }
 
-/// The command of an entry, and what its proposer is told when it is none. Such bytes change nothing: every server reads the
-/// same, so that all pass over them.
+/// Decodes an entry's command. A malformed command becomes a no-op with an error for its proposer,
+/// which is safe because every server decodes the same bytes.
 ///
 /// # Errors
-/// A type that this version does not know: others may, and apply it. A cluster version that this release does not support.
+/// Returns an error for an unknown command type, which other servers may be able to apply, and for
+/// a cluster version that this release does not support.
 fn read(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>)> {
     match proposal.read_command() {
         Ok(command @ Command::ClusterVersion(cluster)) => {
@@ -264,7 +269,7 @@ fn read(index: u64, proposal: &Proposal) -> io::Result<(Command, Option<Outcome>
                 target: "agent.server.raft",
                 index,
                 %error,
-                "an entry of the raft log cannot be read, every server passes over it",
+                "failed to decode a raft log entry; all servers skip it",
             );
             Ok((Command::Ignored(0), Some(Outcome::Error(error.to_string().into()))))
         }
@@ -276,7 +281,7 @@ fn is_unsupported_version(error: &io::Error) -> bool {
     matches!(error.get_ref().and_then(|inner| inner.downcast_ref()), Some(RestoreError::Version(_)))
 }
 
-/// Commands that wait to be applied together.
+/// Commands to apply together.
 #[derive(Default)]
 struct Batch {
     commands: Vec<(Index, Command)>,
@@ -284,7 +289,8 @@ struct Batch {
 }
 
 impl Batch {
-    /// Each command changes one key, and no other batch follows at once. What else there is may reach any number of rows.
+    /// Returns whether the batch is cheap to apply: it is not full and each command changes one
+    /// key. Other commands may touch any number of rows.
     fn is_brief(&self) -> bool {
         let of_one_key = |command: &Command| matches!(command, Command::Kvs(request) if request.op != KvOp::DeleteTree);
         self.commands.len() < BATCH && self.commands.iter().all(|(_, command)| of_one_key(command))
@@ -344,7 +350,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 }
                 Payload::Blank => {}
             }
-            // proposers of earlier commands hear first
+            // Respond to the proposers of earlier commands first.
             self.flush(&mut batch).await?;
             self.applied = Some(log_id);
             self.report();
@@ -387,7 +393,7 @@ fn to_snapshot(stored: StoredSnapshot) -> io::Result<openraft::alias::SnapshotOf
     Ok(openraft::alias::SnapshotOf::<TypeConfig, StoredSnapshot> { meta: at.snapshot_meta(), snapshot: stored })
 }
 
-/// Hands out the snapshot that is ready, or writes one.
+/// Gives openraft the prepared snapshot, or writes a new one.
 pub(crate) struct Builder {
     ready: Option<StoredSnapshot>,
     view: Option<View>,
@@ -406,9 +412,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let written = tribune_env::spawn_blocking(move || view.write(&snapshots)).await.map_err(io::Error::other)?;
         match (written, self.snapshots.newest()) {
             (Ok(stored), _) => to_snapshot(stored),
-            // an older one serves as well; failing here would stop the server
+            // Fall back to an older snapshot, because an error here would stop the server.
             (Err(error), Some(newest)) => {
-                tracing::error!(target: "agent.server.raft", %error, "writing a raft snapshot failed");
+                tracing::error!(target: "agent.server.raft", %error, "failed to write a raft snapshot");
                 to_snapshot(newest)
             }
             (Err(error), None) => Err(error),

@@ -1,4 +1,4 @@
-//! Changes of who takes part: servers are added and removed one at a time, and the leadership is handed over.
+//! Raft membership changes, one server at a time, and leadership transfer.
 
 use super::engine::ServerNode;
 use super::{LEADERSHIP_LOST, Metrics, Peer, Raft, parse_id, write_error};
@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use tribune_types::Error;
 use uuid::Uuid;
 
-/// How long a change of the configuration waits for the one before it, and the pause between looks.
+/// How long a configuration change waits for the previous one, and the poll interval.
 const CHANGE_LIMIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(50));
 
-/// How long the other server has at least to take the leadership over.
+/// Minimum timeout for a leadership transfer.
 const SHORTEST_TRANSFER: Duration = Duration::from_secs(5);
 
 /// Returns whether more than half of `voters` are `selected`.
@@ -73,7 +73,8 @@ impl Raft {
     /// Removes a server from the configuration.
     ///
     /// # Errors
-    /// The server is unknown, this server does not lead, or the remaining voters have no quorum.
+    /// Returns an error if the server is unknown, this server is not the leader, or the remaining
+    /// voters would have no quorum.
     pub fn remove_peer<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let unknown = || Error::new(format!("id {id:?} was not found in the Raft configuration"));
@@ -133,7 +134,7 @@ impl Raft {
         self.change_locked(&changing, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
     }
 
-    /// Brings a change of the voters to its end that an earlier leader has begun.
+    /// Completes a joint consensus change that an earlier leader started.
     pub fn finish_change(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             if self.metrics(|metrics| metrics.membership_config.membership().get_joint_config().len() < 2) {
@@ -143,7 +144,7 @@ impl Raft {
         })
     }
 
-    /// Changes the configuration, one change after the other.
+    /// Changes the configuration, after any change in progress.
     pub(crate) async fn change(&self, change: ChangeMembers<Uuid, ServerNode>) -> Result<(), Error> {
         self.change_locked(&self.0.changing.lock().await, change).await
     }
@@ -171,7 +172,7 @@ impl Raft {
         }
     }
 
-    /// Hands leadership to the given server, or to the one that is furthest.
+    /// Transfers leadership to the given server, or to the most up-to-date voter.
     pub fn transfer_leader<'a>(&'a self, id: Option<&'a str>) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             if !self.is_leader() {
@@ -190,7 +191,8 @@ impl Raft {
             });
             let target = target.ok_or_else(|| Error::new("cannot find peer"))?;
             let term = self.metrics(|metrics| metrics.current_term);
-            // no reads under the lease from here on: a vote on behalf of the next leader does not wait for it
+            // Stop serving lease reads: votes for a leadership transfer do not wait for the lease
+            // to expire.
             self.0.given_up.fetch_max(term, Ordering::AcqRel);
             self.0.engine.trigger().transfer_leader(target).await.map_err(|error| Error::new(error.to_string()))?;
             let limit = (self.0.config.election_limit() * 2).max(SHORTEST_TRANSFER);

@@ -1,4 +1,4 @@
-//! Messages between servers: the consensus library on one side, a [`Transport`] of plain bytes on the other.
+//! Adapts openraft's network traits to a [`Transport`] that carries plain bytes.
 
 use super::Peer;
 use super::codec::{self, Request, Response};
@@ -22,49 +22,51 @@ use std::time::Duration;
 use tokio::io::AsyncRead;
 use uuid::Uuid;
 
-/// Bytes of entries in one message; a single larger entry goes alone.
+/// Maximum bytes of entries in one message. A larger entry is sent alone.
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// How long another server may take to store a message, and for each MiB of it.
+/// Timeout for `AppendEntries`: a base value, plus an amount per MiB.
 const APPEND_LIMIT: Duration = Duration::from_secs(10);
 const APPEND_LIMIT_PER_MIB: Duration = Duration::from_secs(1);
 
-/// Carries messages to other servers. Found by id; the address is what the log last knew.
+/// Carries Raft messages to other servers. Servers are found by ID; the address is only the last
+/// one recorded in the log.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request and returns the answer of [`super::Raft::handle`] over there.
+    /// Sends a request and returns the response from the peer's [`super::Raft::handle`].
     async fn call(&self, to: &Peer, request: Bytes) -> io::Result<Bytes>;
 
-    /// Sends a snapshot and returns the answer of [`super::Raft::handle_snapshot`] over there. `archive` is read to its end.
+    /// Streams a snapshot and returns the response from the peer's
+    /// [`super::Raft::handle_snapshot`].
     async fn send_snapshot(&self, to: &Peer, header: Bytes, archive: File) -> io::Result<Bytes>;
 
-    /// Asks for an archive and returns what [`super::Raft::lend_archive`] answers over there, with the archive behind it. An
-    /// archive that is cut short ends in an error.
+    /// Requests an archive and returns the response from the peer's [`super::Raft::lend_archive`],
+    /// followed by the archive. Reading a truncated archive returns an error.
     async fn fetch_archive(&self, from: &Peer, request: Bytes) -> io::Result<(Bytes, LentArchive)>;
 }
 
-/// An archive on its way from another server.
+/// An archive being streamed from another server.
 pub type LentArchive = Box<dyn AsyncRead + Send + Unpin>;
 
-/// For a server that is alone.
+/// The transport of a standalone server. Every call fails.
 pub(crate) struct NoTransport;
 
 #[async_trait]
 impl Transport for NoTransport {
     async fn call(&self, to: &Peer, _request: Bytes) -> io::Result<Bytes> {
-        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no way to server {}", to.id)))
+        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no transport to server {}", to.id)))
     }
 
     async fn send_snapshot(&self, to: &Peer, _header: Bytes, _archive: File) -> io::Result<Bytes> {
-        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no way to server {}", to.id)))
+        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no transport to server {}", to.id)))
     }
 
     async fn fetch_archive(&self, from: &Peer, _request: Bytes) -> io::Result<(Bytes, LentArchive)> {
-        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no way to server {}", from.id)))
+        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no transport to server {}", from.id)))
     }
 }
 
-/// Makes links to other servers.
+/// Creates a [`Link`] for each peer.
 pub(crate) struct Network(pub Arc<Peers>);
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -76,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The way to one server.
+/// The openraft client for one peer.
 pub(crate) struct Link {
     transport: Arc<Peers>,
     peer: Peer,
@@ -90,7 +92,7 @@ impl Link {
     async fn ask(&self, request: Request, limit: Duration) -> Result<Response, Unreachable<TypeConfig>> {
         let answer = tokio::time::timeout(limit, self.transport.call(&self.peer, request.encode()))
             .await
-            .map_err(|_| unreachable(format!("no answer from server {} within {limit:?}", self.peer.id)))?
+            .map_err(|_| unreachable(format!("no response from server {} within {limit:?}", self.peer.id)))?
             .map_err(unreachable)?;
         match Response::decode(answer).map_err(unreachable)? {
             Response::Failed(text) => Err(unreachable(text)),
@@ -99,7 +101,7 @@ impl Link {
     }
 
     fn confused(&self) -> RPCError<TypeConfig> {
-        RPCError::Unreachable(unreachable(format!("server {} answered something else", self.peer.id)))
+        RPCError::Unreachable(unreachable(format!("unexpected response from server {}", self.peer.id)))
     }
 }
 
@@ -121,7 +123,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             request.entries.truncate(cut);
         }
         let sent = request.entries.last().map(|entry| entry.log_id);
-        // heartbeats are short; storing a large entry is not, and must not be given up and begun anew for ever
+        // Heartbeats have a short timeout. A large entry needs longer, or it would time out and be
+        // resent forever.
         let limit = match request.entries.iter().map(codec::entry_size).sum::<usize>() {
             0 => option.hard_ttl(),
             size => APPEND_LIMIT + APPEND_LIMIT_PER_MIB * (size >> 20) as u32,
@@ -132,7 +135,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         match response {
             Response::Appended => self.transport.acknowledge(id, term, sent.or(previous)),
             Response::AppendedUpTo(last) => self.transport.acknowledge(id, term, last),
-            // openraft must not see this: it assumes that acknowledged entries are never lost
+            // openraft must not see this conflict, because it assumes that acknowledged entries are
+            // never lost.
             Response::Conflict if acknowledged.is_some() && previous <= acknowledged => {
                 self.transport.set_fault(id, Some(Fault::Reverted));
                 return Err(unreachable(Fault::Reverted).into());
@@ -192,7 +196,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 Ok(SnapshotResponse::new(theirs))
             }
             Ok(Response::Failed(text)) => Err(StreamingError::Unreachable(unreachable(text))),
-            Ok(_) => Err(StreamingError::Unreachable(unreachable("answer to another question"))),
+            Ok(_) => Err(StreamingError::Unreachable(unreachable("unexpected response type"))),
             Err(error) => Err(StreamingError::Unreachable(unreachable(error))),
         }
     }

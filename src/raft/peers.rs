@@ -158,7 +158,7 @@ impl Transport for Peers {
         }
         let response = self.transport.call(to, request).await.and_then(|response| self.screen(to, response));
         if response.is_err() {
-            // it may be restarting for its upgrade
+            // The peer may be restarting for its upgrade.
             self.update(&to.id, |record| record.outdated_at = None);
         }
         response

@@ -1,7 +1,8 @@
-//! Writes go through the consensus in groups: those that come while one group is under way are the next one.
+//! Batches proposals: writes that arrive while one batch is in flight form the next batch.
 //!
-//! A round costs much the same for one entry as for a hundred: a turn of the engine, a flush, a message to each follower, a new root of the
-//! state. The engine would begin one for each write as it comes. Nobody waits for company: a write that finds nothing under way goes at once.
+//! A Raft round costs about the same for one entry as for a hundred: one openraft iteration, one
+//! flush, one message per follower and one new state root. openraft would start a round for each
+//! write. There is no batching delay: if no batch is in flight, a write is proposed immediately.
 
 use super::engine::Proposal;
 use super::{LEADERSHIP_LOST, Raft, STOPPED, write_error};
@@ -13,13 +14,13 @@ use tokio::sync::{mpsc, oneshot};
 use tribune_state::Outcome;
 use tribune_types::{Error, Result};
 
-/// Most writes of a group.
+/// Maximum number of writes in one batch.
 const GROUP: usize = 1024;
 
-/// Who waits for what becomes of a write.
+/// The channel on which a proposer receives the outcome of its write.
 type Proposer = oneshot::Sender<Result<Outcome>>;
 
-/// A write that waits for its group.
+/// A write that is waiting to be batched.
 pub(crate) type Waiting = (Proposal, Proposer);
 
 impl Raft {
@@ -30,17 +31,18 @@ impl Raft {
         outcome.await.unwrap_or_else(|_| Err(Error::new(STOPPED)))
     }
 
-    /// Hands a group to the engine and tells its proposers, one after the other.
+    /// Proposes a batch and sends each outcome to its proposer, in order.
     ///
     /// # Errors
-    /// The engine has ended; who has not been told is still in `proposers`.
+    /// Returns an error if openraft has stopped. Proposers without an outcome remain in
+    /// `proposers`.
     async fn write_group(&self, group: Vec<Proposal>, proposers: &mut VecDeque<Proposer>) -> Result<()> {
         let ended = |fatal| write_error(EngineError::Fatal(fatal));
         let mut results = self.0.engine.client_write_many(group).await.map_err(ended)?;
         while let Some(result) = results.next().await {
             let written = result.map_err(ended)?.map_err(|error| write_error(EngineError::APIError(error)));
             if let Some(proposer) = proposers.pop_front() {
-                // it may have gone away, which changes nothing about its write
+                // The proposer may be gone, which does not affect its write.
                 let _ = proposer.send(written.map(|written| written.response));
             }
         }
@@ -48,7 +50,7 @@ impl Raft {
     }
 }
 
-/// Writes what is proposed until the server stops.
+/// Proposes queued writes until the server stops.
 pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Waiting>) {
     let (mut stopped, mut refusal) = (pin!(raft.stopped()), raft.0.log.refusal());
     let mut waiting = Vec::new();
@@ -70,9 +72,10 @@ pub(crate) async fn run(raft: Raft, mut queue: mpsc::UnboundedReceiver<Waiting>)
                 let reason = refused.ok().and_then(|reason| reason.clone()).unwrap_or_else(|| STOPPED.into());
                 Err(Error::new(format!("{reason} (this write may still take effect)")))
             }
-            // A leader that has lost its quorum cannot tell what becomes of its entries, and keeps nobody waiting until the quorum is back.
+            // A leader without a quorum cannot know whether its entries will commit. Fail the
+            // writes instead of blocking until the quorum is back.
             () = raft.deposed() => {
-                // these are in no log, and may be tried again
+                // The queued writes are not in any log, so they can be retried safely.
                 let behind = std::iter::from_fn(|| queue.try_recv().ok()).map(|(_, proposer)| proposer);
                 refuse(behind, &Error::no_leader());
                 Err(Error::new(LEADERSHIP_LOST))

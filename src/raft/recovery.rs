@@ -1,4 +1,5 @@
-//! `peers.json`: a new set of servers for a cluster that lost its quorum (`spec/snapshot.md` 8).
+//! Outage recovery with `peers.json`, which sets a new configuration for a cluster that lost its
+//! quorum (`spec/snapshot.md` 8).
 
 use super::engine::{LogId, Membership, ServerNode, StoredMembership, log_id, term_of};
 use super::identity::{Identity, successor_cluster_id};
@@ -17,10 +18,11 @@ use std::path::{Path, PathBuf};
 use tribune_types::Error;
 use uuid::Uuid;
 
-/// Entries applied at a time.
+/// Number of entries applied per batch.
 const CHUNK: u64 = 1024;
 
-/// Written beside `peers.json`; says that the server has seen its format.
+/// Contents of `peers.info`. That file's presence shows that the server knows the current
+/// `peers.json` format.
 const INFO: &str = "As of this version peers.json is only used for recovery after an outage. Its format and what to do are described in
 the operations manual: a JSON list of {\"id\": node id, \"address\": \"ip:port\", \"non_voter\": false}, the same on every
 surviving server, written while all of them are stopped. It is read once at start and deleted afterwards.
@@ -68,9 +70,9 @@ enum InvalidPeers {
 /// A valid `peers.json` that has not been written yet.
 #[derive(Clone, Debug)]
 pub struct PeersFile {
-    /// Where it belongs.
+    /// The path to write to.
     pub path: PathBuf,
-    /// The JSON.
+    /// The JSON contents.
     pub contents: String,
 }
 
@@ -78,7 +80,7 @@ impl Raft {
     /// Returns the `peers.json` that makes `peers` the configuration at the next start.
     ///
     /// # Errors
-    /// This server has no data directory, or would reject the file.
+    /// Returns an error if this server has no data directory or would reject the file.
     pub fn peers_file(&self, peers: &[Peer]) -> Result<PeersFile, Error> {
         let Some(dir) = &self.0.config.data_dir else {
             return Err(Error::bad_request("this server has no data directory"));
@@ -184,7 +186,7 @@ fn parse(json: &[u8], local: Uuid, local_address: &str, committed: Option<LogId>
         if !server.non_voter {
             voters.insert(id);
         }
-        // A forgotten file would split this server off a working cluster at its next restart.
+        // A leftover file would split this server off a working cluster at its next restart.
         if id == local && server.last_log_id.is_some_and(|(term, index)| committed > Some(log_id(term, index))) {
             return Err(InvalidPeers::Outdated);
         }

@@ -1,9 +1,11 @@
-//! Archives that replace the state. The log carries the hash of one alone: its bytes travel on connections of their own, so that
-//! neither heartbeats nor writes wait behind them, and lie in `raft/restores` for as long as an entry may need them.
+//! Stores and transfers the archives of `snapshot restore`.
 //!
-//! A restore is proposed when a majority has the archive on disk. Whoever comes to its entry without it (a server that was away,
-//! or is new) fetches it from the others; when the log of all of them begins behind that entry by now, they give a snapshot
-//! instead, which holds what the entry did.
+//! The log only carries an archive's hash. The bytes travel on separate connections, so that they
+//! do not delay heartbeats or writes, and stay in `raft/restores` while an entry may need them.
+//!
+//! A restore is proposed once a majority has the archive on disk. A server that reaches the entry
+//! without the archive (because it was down or is new) fetches it from its peers. If they have all
+//! purged the entry by then, they send a snapshot that includes its effect.
 
 use super::archive::{Sum, hex};
 use super::engine::term_of;
@@ -24,31 +26,31 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// Ending of a complete archive.
+/// File extension of a complete archive.
 const ENDING: &str = "archive";
-/// Bytes written at once; a divisor of [`SYNC_EVERY`].
+/// Size of each write in bytes. Must divide [`SYNC_EVERY`].
 const CHUNK: usize = 1 << 20;
-/// Bytes after which the disk is waited for: a gigabyte that is synced at once keeps the syncs of the log waiting.
+/// Bytes between syncs. Syncing a gigabyte in one call would stall the log's syncs.
 const SYNC_EVERY: u64 = 16 << 20;
-/// Longest pause in an archive that is being received.
+/// Idle timeout while receiving an archive.
 const NO_PROGRESS: Duration = Duration::from_secs(30);
-/// Pause before servers are asked again for an archive, or to take one.
+/// Delay before retrying to fetch or distribute an archive.
 pub(crate) const AGAIN: Duration = Duration::from_millis(500);
 
-/// What the log says of an archive.
+/// Identifies an archive in a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ArchiveId {
     /// SHA-256 of its bytes.
     pub hash: [u8; 32],
-    /// Number of its bytes.
+    /// Its size in bytes.
     pub size: u64,
 }
 
 impl ArchiveId {
-    /// Bytes of the encoding: the hash, then the size.
+    /// Encoded size in bytes: the hash, then the size.
     pub const LEN: usize = 40;
 
-    /// The body of a log entry.
+    /// Encodes the ID as the body of a log entry.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(Self::LEN);
         out.put_slice(&self.hash);
@@ -56,7 +58,7 @@ impl ArchiveId {
         out.into()
     }
 
-    /// Reads [`ArchiveId::encode`].
+    /// Decodes the result of [`ArchiveId::encode`].
     pub fn decode(bytes: &[u8]) -> Option<ArchiveId> {
         let bytes: &[u8; Self::LEN] = bytes.try_into().ok()?;
         let (hash, size) = bytes.split_at(32);
@@ -64,10 +66,11 @@ impl ArchiveId {
     }
 }
 
-/// An archive that is here, and who may need it.
+/// A locally stored archive, and the entries that may need it.
 pub(crate) struct Held {
     place: ArchiveBytes,
-    /// An entry that this term's leader has not written yet may refer to it; 0 when its entry was applied.
+    /// The term whose leader may still append an entry for this archive, or 0 once the entry was
+    /// applied.
     term: u64,
     /// Last entry that is known to refer to it; 0 for none.
     entry: u64,
@@ -76,7 +79,7 @@ pub(crate) struct Held {
 /// The archives that a server has stored.
 pub(crate) type HeldArchives = Arc<Mutex<HashMap<ArchiveId, Held>>>;
 
-/// The way to the other servers.
+/// The handles needed to fetch archives from peers.
 pub(crate) struct Others {
     pub transport: Arc<dyn Transport>,
     pub metrics: MetricsReceiver,
@@ -85,7 +88,7 @@ pub(crate) struct Others {
 }
 
 impl Others {
-    /// All other servers of the present configuration, the leader first.
+    /// Returns all other servers in the current configuration, leader first.
     fn peers(&self) -> Vec<Peer> {
         let metrics = self.metrics.borrow_watched();
         let others = metrics.membership_config.nodes().filter(|(id, _)| **id != self.id);
@@ -100,24 +103,24 @@ impl Others {
     }
 }
 
-/// What an entry needs.
+/// The data with which a restore entry can be applied.
 pub(crate) enum Obtained {
-    /// Its archive.
+    /// The entry's archive.
     Archive(ArchiveBytes),
-    /// A snapshot of a later state; its file is gone when this is dropped.
+    /// A snapshot of a later state. Its file is deleted on drop.
     Newer(Arrived),
 }
 
-/// The archives of restores on this server.
+/// The restore archives stored on this server.
 pub(crate) struct Restores {
     dir: Option<PathBuf>,
     held: HeldArchives,
-    /// One archive is received at a time.
+    /// Serializes archive downloads.
     fetching: tokio::sync::Mutex<()>,
     others: OnceLock<Others>,
 }
 
-/// An archive that has arrived and has no name yet.
+/// A received archive that is still in a temporary file.
 pub(crate) struct Arrived {
     pub id: ArchiveId,
     pub received: Receiving,
@@ -156,17 +159,17 @@ impl Restores {
         Restores { dir: None, held, fetching: tokio::sync::Mutex::default(), others: OnceLock::new() }
     }
 
-    /// Says how the others are reached, as soon as the consensus runs.
+    /// Provides access to the peers once Raft is running.
     pub fn connect(&self, others: Others) {
         let _ = self.others.set(others);
     }
 
-    /// Whether the archive is here.
+    /// Returns whether the archive is stored locally.
     pub fn has(&self, id: &ArchiveId) -> bool {
         self.held.lock().contains_key(id)
     }
 
-    /// An archive that is here.
+    /// Returns the archive if it is stored locally.
     pub fn get(&self, id: &ArchiveId) -> Option<ArchiveBytes> {
         self.held.lock().get(id).map(|held| held.place.clone())
     }
@@ -193,8 +196,8 @@ impl Restores {
         }
     }
 
-    /// Keeps an archive that an entry of this term will refer to, or that this entry refers to; 0 for none. On disk when it
-    /// returns. Blocks.
+    /// Durably stores an archive for a future entry of `term`, or for the entry at index `entry` (0
+    /// for none). Does blocking I/O.
     pub fn keep(&self, arrived: Arrived, term: u64, entry: u64) -> io::Result<ArchiveId> {
         let Arrived { id, received } = arrived;
         let place = received.keep_as(&name(&id, term, entry))?;
@@ -206,7 +209,7 @@ impl Restores {
         Ok(id)
     }
 
-    /// Changes who may need an archive, in its name too.
+    /// Updates an archive's term and entry, and renames its file to match.
     fn change(&self, id: &ArchiveId, change: impl FnOnce(&mut Held)) {
         let mut all = self.held.lock();
         let Some(held) = all.get_mut(id) else { return };
@@ -220,13 +223,14 @@ impl Restores {
                     target: "agent.server.raft",
                     path = %path.display(),
                     %error,
-                    "an archive cannot be renamed",
+                    "failed to rename a restore archive",
                 )
             }
         }
     }
 
-    /// Has the archive on disk for an entry of this term, from the server that is about to write it.
+    /// Fetches an archive from the leader `from` and stores it for an entry that the leader is
+    /// about to append in `term`.
     pub async fn hold(self: &Arc<Self>, id: ArchiveId, term: u64, from: &Peer) -> io::Result<()> {
         let _one_at_a_time = self.fetching.lock().await;
         if self.has(&id) {
@@ -242,7 +246,7 @@ impl Restores {
                     .map_err(io::Error::other)??;
                 Ok(())
             }
-            Fetched::Newer(_) => Err(io::Error::other("a snapshot came instead of an archive")),
+            Fetched::Newer(_) => Err(io::Error::other("received a snapshot instead of an archive")),
         }
     }
 
@@ -251,20 +255,21 @@ impl Restores {
         let newer = match answer.first() {
             Some(&THE_ARCHIVE) => false,
             Some(&NEWER) => true,
-            _ => return Err(io::Error::new(ErrorKind::NotFound, format!("server {} does not have it", from.id))),
+            _ => return Err(io::Error::new(ErrorKind::NotFound, format!("server {} does not have the archive", from.id))),
         };
         let arrived = self.receive(&mut archive).await?;
         match newer {
             true => Ok(Fetched::Newer(arrived)),
             false if arrived.id == *id => Ok(Fetched::Archive(arrived)),
-            false => Err(io::Error::new(ErrorKind::InvalidData, format!("server {} sent another archive", from.id))),
+            false => Err(io::Error::new(ErrorKind::InvalidData, format!("server {} sent the wrong archive", from.id))),
         }
     }
 
-    /// What a committed entry needs: the archive, from here or from the others, however long that takes.
+    /// Returns the archive or newer snapshot for a committed entry, retrying the peers indefinitely
+    /// if it is not stored locally.
     ///
     /// # Errors
-    /// The server stops.
+    /// Returns an error if the server is stopping.
     pub async fn obtain(self: &Arc<Self>, id: ArchiveId, entry: u64) -> io::Result<Obtained> {
         let mut told = false;
         loop {
@@ -279,7 +284,7 @@ impl Restores {
                     let mut stop = others.stop.clone();
                     let fetched = tokio::select! {
                         fetched = self.fetch(others, &peer, &id, entry) => fetched,
-                        _ = stop.wait_for(|stop| *stop) => return Err(io::Error::other("raft stops")),
+                        _ = stop.wait_for(|stop| *stop) => return Err(io::Error::other("raft is stopping")),
                     };
                     let kept = match fetched {
                         Ok(Fetched::Archive(arrived)) => {
@@ -298,7 +303,7 @@ impl Restores {
                                 %entry,
                                 server = %peer.id,
                                 %error,
-                                "the archive of a restore is not here and is asked for until it comes",
+                                "failed to fetch a missing restore archive, retrying",
                             )
                         }
                         Err(_) => {}
@@ -308,14 +313,15 @@ impl Restores {
                     continue;
                 }
                 if *others.stop.borrow() {
-                    return Err(io::Error::other("raft stops"));
+                    return Err(io::Error::other("raft is stopping"));
                 }
             }
             tokio::time::sleep(AGAIN).await;
         }
     }
 
-    /// Whether the archive here is what it was; a damaged one is removed, so that it is fetched anew. Blocks.
+    /// Verifies the local archive's hash. A corrupt archive is removed so that it is fetched again.
+    /// Does blocking I/O.
     pub fn check(&self, id: &ArchiveId) -> io::Result<bool> {
         let Some(place) = self.get(id) else { return Ok(false) };
         let (mut file, mut sum, mut buffer) = (place.open()?, Sum::default(), vec![0; CHUNK]);
@@ -329,7 +335,7 @@ impl Restores {
         if !whole {
             tracing::error!(
                 target: "agent.server.raft",
-                "the archive of a restore is damaged, it is fetched anew: {place:?}",
+                "restore archive is corrupt, fetching it again: {place:?}",
             );
             self.held.lock().remove(id);
             remove(&place, None);
@@ -337,7 +343,7 @@ impl Restores {
         Ok(whole)
     }
 
-    /// Forgets an archive that no entry will refer to.
+    /// Removes an archive unless an entry refers to it.
     pub fn forget(&self, id: &ArchiveId) {
         let mut held = self.held.lock();
         if held.get(id).is_some_and(|held| held.entry == 0)
@@ -347,8 +353,8 @@ impl Restores {
         }
     }
 
-    /// Removes archives whose entries have left the log, which begins at `first`, and those that no entry came for before the
-    /// term in which `applied` was written.
+    /// Removes archives whose entries precede `first`, the start of the log, and those from terms
+    /// before `applied` that never got an entry.
     pub fn release(&self, first: u64, applied: Option<super::LogId>) {
         let applied = applied.as_ref().map_or(0, term_of);
         self.held.lock().retain(|_, held| {
@@ -366,27 +372,27 @@ enum Fetched {
     Newer(Arrived),
 }
 
-/// The answer to [`encode_wanted`]: not here.
+/// Response to [`encode_fetch_request`]: the archive is not available.
 pub(crate) const NOT_HERE: u8 = 0;
-/// The answer: the archive follows.
+/// Response: the archive follows.
 pub(crate) const THE_ARCHIVE: u8 = 1;
-/// The answer: a snapshot follows that holds the effect of the entry.
+/// Response: a snapshot that includes the entry's effect follows.
 pub(crate) const NEWER: u8 = 2;
 
 /// The response to a server of another cluster.
 pub(crate) const REJECTED: u8 = 3;
 
-/// Length of the result of [`encode_wanted`].
+/// Length of the result of [`encode_fetch_request`].
 pub(crate) const WANTED_LEN: usize = ArchiveId::LEN + 8;
 
-/// Asks for the archive of an entry: the archive's id, the entry u64.
+/// Encodes the request for an entry's archive: the archive ID, then the entry index as a u64.
 fn encode_wanted(id: &ArchiveId, entry: u64) -> Bytes {
     let mut out = id.encode().to_vec();
     out.put_u64(entry);
     out.into()
 }
 
-/// Reads [`encode_wanted`].
+/// Decodes the result of [`encode_fetch_request`].
 pub(crate) fn decode_wanted(bytes: &[u8]) -> Option<(ArchiveId, u64)> {
     let (id, entry) = bytes.split_at_checked(ArchiveId::LEN)?;
     Some((ArchiveId::decode(id)?, u64::from_be_bytes(entry.try_into().ok()?)))
@@ -403,11 +409,11 @@ fn remove(place: &ArchiveBytes, other: Option<&ArchiveBytes>) {
     if let Err(error) = fs::remove_file(path)
         && error.kind() != ErrorKind::NotFound
     {
-        tracing::warn!(target: "agent.server.raft", path = %path.display(), %error, "an old archive cannot be removed");
+        tracing::warn!(target: "agent.server.raft", path = %path.display(), %error, "failed to remove an old restore archive");
     }
 }
 
-/// `<hash>-<size>-<term>-<entry>.archive`.
+/// Returns the file name `<hash>-<size>-<term>-<entry>.archive`.
 fn name(id: &ArchiveId, term: u64, entry: u64) -> String {
     format!("{}-{}-{term}-{entry}.{ENDING}", hex(&id.hash), id.size)
 }
@@ -448,7 +454,7 @@ mod tests {
         let restores = open();
         restores.release(150, Some(log_id(4, 200)));
         assert!(restores.has(&first), "its entry is in the log");
-        assert!(!restores.has(&second), "nobody can write its entry any more");
+        assert!(!restores.has(&second), "no leader can write its entry anymore");
         restores.release(151, Some(log_id(4, 200)));
         assert!(!restores.has(&first));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);

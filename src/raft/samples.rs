@@ -74,7 +74,7 @@ pub fn responses() -> [Response; 13] {
     ]
 }
 
-/// Encoded requests (0) and answers (1).
+/// Returns the encoded requests (tagged 0) and responses (tagged 1).
 pub fn samples() -> Vec<(u8, Bytes)> {
     let requests = requests().into_iter().map(|request| (0, request.encode()));
     requests.chain(responses().into_iter().map(|response| (1, response.encode()))).collect()

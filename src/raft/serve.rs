@@ -1,4 +1,4 @@
-//! Answers what other servers ask.
+//! Handles incoming Raft RPCs from other servers.
 
 use super::codec::{Reader, Request, Response, get_vote};
 use super::identity::{Claim, Stamp};
@@ -79,7 +79,8 @@ impl Raft {
         })
     }
 
-    /// Serves another server's [`super::Transport::fetch_archive`]: the answer, and the archive that follows it.
+    /// Serves another server's [`super::Transport::fetch_archive`]. Returns the response and the
+    /// archive that follows it.
     pub fn lend_archive(&self, mut request: Bytes) -> BoxFuture<'_, (Bytes, Option<File>)> {
         Box::pin(async move {
             let stamp = Reader(request.split_off(WANTED_LEN.min(request.len()))).stamp();
@@ -118,7 +119,7 @@ impl Raft {
                 tracing::error!(
                     target: "agent.server.raft",
                     %error,
-                    "a raft snapshot from the leader could not be installed",
+                    "failed to install a raft snapshot from the leader",
                 );
                 Response::Failed(error.text)
             }

@@ -1,4 +1,5 @@
-//! Raft's own snapshots: archives in `raft/snapshots`, the newest two, written under another name first.
+//! The Raft snapshot store: the two newest archives in `raft/snapshots`, each written to a
+//! temporary file and then renamed.
 
 use super::archive::{self, Configuration, LogPosition, Meta, Server, State};
 use super::engine::{LogId, Membership, ServerNode, SnapshotMeta, StoredMembership, log_id, term_of};
@@ -16,18 +17,19 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use uuid::Uuid;
 
-/// Snapshots that stay on disk.
+/// Number of snapshots retained on disk.
 const RETAINED: usize = 2;
-/// Ending of a complete snapshot.
+/// File extension of a complete snapshot.
 const ENDING: &str = "snap";
-/// Ending of one that is being written or received.
+/// File extension of a snapshot that is being written or received.
 const TEMPORARY: &str = "tmp";
-/// What is added to a name when a file turned out to be damaged.
+/// Suffix added to the file name of a corrupt snapshot.
 const DAMAGED: &str = "damaged";
-/// Distance of the first index from the first position in the log: indexes begin at 1.
+/// Initial offset between openraft's log positions, which start at 0, and Raft indexes, which start
+/// at 1.
 pub(crate) const FIRST_OFFSET: u64 = 1;
 
-/// The state a snapshot is of.
+/// The point in the log that a snapshot represents.
 #[derive(Clone, Debug)]
 pub(crate) struct Position {
     /// Last applied entry.
@@ -39,12 +41,13 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Index of the state.
+    /// Returns the Raft index of the state.
     pub fn index(&self) -> u64 {
         self.applied.index + self.offset
     }
 
-    /// The metadata of an archive of this state. Its size is known when it is written.
+    /// Builds the archive metadata for this position. The size is filled in when the archive is
+    /// written.
     pub fn to_meta(&self) -> Meta {
         let term = term_of(&self.applied);
         let millis = tribune_env::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
@@ -79,7 +82,7 @@ impl Position {
         }
     }
 
-    /// The position that [`Position::to_meta`] described.
+    /// Reverses [`Position::to_meta`].
     pub fn from_meta(meta: &Meta) -> Result<Position, String> {
         let place = meta.log_position.clone().unwrap_or(LogPosition {
             offset: FIRST_OFFSET,
@@ -87,7 +90,7 @@ impl Position {
             joint: Vec::new(),
         });
         let below = |index: u64| index.checked_sub(place.offset).ok_or("index below the beginning of the log");
-        let uuid = |id: &str| Uuid::parse_str(id).map_err(|_| format!("server id {id:?} is no UUID"));
+        let uuid = |id: &str| Uuid::parse_str(id).map_err(|_| format!("server id {id:?} is not a UUID"));
         let mut nodes = BTreeMap::new();
         let mut voters = BTreeSet::new();
         for server in &meta.configuration.servers {
@@ -117,23 +120,23 @@ impl Position {
         })
     }
 
-    /// The same for the consensus library.
+    /// Returns openraft's snapshot metadata for this position.
     pub fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: Some(self.applied), last_membership: self.membership.clone() }
     }
 }
 
-/// Where the bytes of an archive are.
+/// The location of an archive's bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum ArchiveBytes {
-    /// In a file of this name.
+    /// In the file at this path.
     File(PathBuf),
     /// In memory, for a server without a data directory.
     Memory(Bytes),
 }
 
 impl ArchiveBytes {
-    /// The archive from its start.
+    /// Opens the archive for reading.
     pub fn open(&self) -> io::Result<Box<dyn Read + Send>> {
         match self {
             ArchiveBytes::File(path) => match File::open(path) {
@@ -144,7 +147,7 @@ impl ArchiveBytes {
         }
     }
 
-    /// The archive as a file.
+    /// Opens the archive as a file, using a temporary file if it is in memory.
     pub fn file(&self) -> io::Result<File> {
         match self {
             ArchiveBytes::File(path) => File::open(path),
@@ -166,12 +169,12 @@ pub(crate) struct StoredSnapshot {
 }
 
 impl StoredSnapshot {
-    /// The archive from its start.
+    /// Opens the archive for reading.
     pub fn open(&self) -> io::Result<Box<dyn Read + Send>> {
         self.place.open()
     }
 
-    /// The archive as a file.
+    /// Opens the archive as a file.
     pub fn file(&self) -> io::Result<File> {
         self.place.file()
     }
@@ -184,12 +187,12 @@ impl StoredSnapshot {
                 target: "agent.server.raft",
                 path = %path.display(),
                 %error,
-                "an old raft snapshot cannot be removed",
+                "failed to remove an old raft snapshot",
             );
         }
     }
 
-    /// Where it is, for messages.
+    /// Describes the snapshot's location for log and error messages.
     pub fn describe(&self) -> String {
         match &self.place {
             ArchiveBytes::File(path) => path.display().to_string(),
@@ -198,7 +201,7 @@ impl StoredSnapshot {
     }
 }
 
-/// A file without a name in `dir`: it is gone when it is closed.
+/// Creates an unlinked file in `dir`, which disappears when it is closed.
 fn unnamed_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("tribune-{}-{}.{TEMPORARY}", std::process::id(), tribune_env::uuid()));
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
@@ -221,13 +224,13 @@ impl Snapshots {
         Ok(Snapshots { dir: Some(dir), kept: Arc::default() })
     }
 
-    /// Stores snapshots in `kept`, which may have one from an earlier run.
+    /// Stores snapshots in `stored`, which may have one from an earlier run.
     pub fn in_memory(kept: Arc<Mutex<Vec<StoredSnapshot>>>) -> Snapshots {
         Snapshots { dir: None, kept }
     }
 
-    /// Goes through the snapshots on disk, newest first, until `restore` accepts one. A damaged one is reported and put
-    /// aside under another name, never deleted.
+    /// Tries the snapshots on disk, newest first, until `restore` accepts one. A corrupt snapshot
+    /// is logged and renamed, never deleted.
     pub fn recover(
         &self,
         restore: impl Fn(&StoredSnapshot) -> Result<(), String>,
@@ -266,7 +269,7 @@ impl Snapshots {
                         path = %path.display(),
                         error = %reason,
                         renamed = %aside.display(),
-                        "a raft snapshot is damaged and put aside; an older one and more of the log take its place if they are there",
+                        "renamed a corrupt raft snapshot; falling back to an older snapshot and the log, if available",
                     );
                     fs::rename(&path, &aside).map_err(|error| RaftError::access(&path, error))?;
                 }
@@ -275,12 +278,13 @@ impl Snapshots {
         Ok(newest)
     }
 
-    /// The newest snapshot.
+    /// Returns the newest snapshot.
     pub fn newest(&self) -> Option<StoredSnapshot> {
         self.kept.lock().last().cloned()
     }
 
-    /// The oldest one, when all that shall be kept are there: the log is needed from here on.
+    /// Returns the oldest snapshot, from which on the log is needed, or `None` if fewer than
+    /// [`RETAINED`] are on disk.
     pub fn oldest_retained(&self) -> Option<StoredSnapshot> {
         let kept = self.kept.lock();
         match &self.dir {
@@ -289,7 +293,7 @@ impl Snapshots {
         }
     }
 
-    /// Writes a snapshot and reads it back. It counts once this returns.
+    /// Writes a snapshot, verifies it by reading it back, and makes it durable.
     pub fn write(
         &self,
         mut meta: Meta,
@@ -307,19 +311,20 @@ impl Snapshots {
         Ok(self.keep(StoredSnapshot { meta, place }))
     }
 
-    /// A place for a snapshot that another server sends.
+    /// Creates the destination for a snapshot that another server sends.
     pub fn receive(&self, id: &str) -> io::Result<Receiving> {
         Receiving::new(self.dir.as_deref(), &format!("{id}-received"))
     }
 
-    /// Verifies what was received and keeps it.
+    /// Verifies and stores a received snapshot.
     pub fn finish(&self, received: Receiving) -> io::Result<StoredSnapshot> {
         let meta = archive::verify(received.open()?)?;
         let place = received.keep_as(&format!("{}.{ENDING}", meta.id))?;
         Ok(self.keep(StoredSnapshot { meta, place }))
     }
 
-    /// Removes all but the newest snapshot, to make room. The log must not be needed from the older ones on any more.
+    /// Removes all but the newest snapshot to free disk space. The caller must not rely on the
+    /// older ones afterwards.
     pub fn drop_older(&self) {
         let mut kept = self.kept.lock();
         while kept.len() > 1 {
@@ -340,7 +345,7 @@ impl Snapshots {
     }
 }
 
-/// Refuses a snapshot that could not be restored: the log that it would replace is still there.
+/// Checks that a new snapshot can be restored, while the log that it replaces still exists.
 fn read_back(archive: impl Read + Send) -> io::Result<()> {
     let read = State::open_own(archive).map_err(io::Error::from).and_then(|mut state| {
         archive::read_ahead(&mut state, |state| tribune_state::verify(state))
@@ -349,7 +354,7 @@ fn read_back(archive: impl Read + Send) -> io::Result<()> {
     read.map_err(|error| io::Error::new(error.kind(), format!("the snapshot was written but cannot be read: {error}")))
 }
 
-/// An archive on its way from somebody else.
+/// An archive that is being received.
 pub(crate) enum Receiving {
     /// To disk.
     File(Incoming),
@@ -358,7 +363,7 @@ pub(crate) enum Receiving {
 }
 
 impl Receiving {
-    /// A place below `dir`, or in memory.
+    /// Creates a temporary file in `dir`, or a memory buffer if there is no directory.
     pub fn new(dir: Option<&Path>, name: &str) -> io::Result<Receiving> {
         match dir {
             Some(dir) => Ok(Receiving::File(Incoming::new(dir, name)?)),
@@ -366,7 +371,7 @@ impl Receiving {
         }
     }
 
-    /// Brings to the disk what has come.
+    /// Syncs the data received so far.
     pub fn sync(&self) -> io::Result<()> {
         match self {
             Receiving::File(incoming) => sync::data(&incoming.file),
@@ -374,7 +379,7 @@ impl Receiving {
         }
     }
 
-    /// What has come, from its start.
+    /// Opens the received data for reading.
     pub fn open(&self) -> io::Result<Box<dyn Read + Send + '_>> {
         match self {
             Receiving::File(incoming) => Ok(Box::new(File::open(&incoming.path)?)),
@@ -382,7 +387,7 @@ impl Receiving {
         }
     }
 
-    /// Makes it durable under its name.
+    /// Makes the archive durable under its final name.
     pub fn keep_as(self, name: &str) -> io::Result<ArchiveBytes> {
         match self {
             Receiving::File(incoming) => incoming.keep_as(name),
@@ -404,7 +409,7 @@ impl Write for Receiving {
     }
 }
 
-/// A file under a temporary name; removed unless it gets its real one.
+/// A temporary file that is removed on drop unless it was persisted.
 pub(crate) struct Incoming {
     file: File,
     path: PathBuf,
@@ -418,7 +423,7 @@ impl Incoming {
         Ok(Incoming { file, path, named: false })
     }
 
-    /// Makes it durable and gives it its name.
+    /// Syncs the file and renames it to `name`.
     fn keep_as(mut self, name: &str) -> io::Result<ArchiveBytes> {
         sync::all(&self.file)?;
         let path = self.path.with_file_name(name);
@@ -432,27 +437,27 @@ impl Incoming {
 impl Drop for Incoming {
     fn drop(&mut self) {
         if !self.named {
-            // a leftover is removed at the next start
+            // If this fails, the file is removed at the next start.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// Term, index and time of an id.
+/// Parses a snapshot ID into term, index and time.
 fn parse_id(id: &str) -> Option<(u64, u64, u128)> {
     let mut parts = id.split('-');
     let id = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     parts.next().is_none().then_some(id)
 }
 
-/// Removes what was being written or received in `dir` when the server stopped.
+/// Removes the temporary files that a previous run left in `dir`.
 pub(crate) fn remove_unfinished(dir: &Path) -> Result<(), RaftError> {
     list(dir, TEMPORARY)?
         .iter()
         .try_for_each(|path| fs::remove_file(path).map_err(|error| RaftError::access(path, error)))
 }
 
-/// The files in `dir` with this ending.
+/// Lists the files in `dir` with the given extension.
 pub(crate) fn list(dir: &Path, ending: &str) -> Result<Vec<PathBuf>, RaftError> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(dir).map_err(|error| RaftError::access(dir, error))? {
@@ -464,7 +469,7 @@ pub(crate) fn list(dir: &Path, ending: &str) -> Result<Vec<PathBuf>, RaftError> 
     Ok(paths)
 }
 
-/// The metadata at the beginning of an archive.
+/// Reads the metadata at the start of an archive.
 fn read_meta(path: &Path) -> Result<Meta, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
     State::open_own(file).map(|state| state.meta().clone()).map_err(|error| error.to_string())

@@ -1,5 +1,5 @@
-//! Replacing the state of the cluster: an archive goes to the other servers first, and its id into the log when a majority has
-//! it on disk.
+//! The leader's side of `snapshot restore`: distributes the archive to the other servers, and
+//! proposes its ID once a majority has it on disk.
 
 use super::codec::{Request, Response};
 use super::engine::{Proposal, ProposalKind};
@@ -14,20 +14,21 @@ use tokio::io::AsyncRead;
 use tribune_state::Outcome;
 use tribune_types::Error;
 
-/// How often a server may fail to take it.
+/// Number of failed attempts after which a server is given up.
 const TRIES: u32 = 3;
 
 const RESTORE_ERROR: &str = "Raft error when restoring snapshot: ";
 
 impl Raft {
-    /// Verifies an archive and replaces the state of the cluster by it (`spec/snapshot.md` 5). On disk on a majority when it
-    /// returns; leadership duties must be run again by the caller.
+    /// Verifies an archive and replaces the cluster's state with it (`spec/snapshot.md` 5). The
+    /// restore is durable on a majority when this returns. The caller must rerun its leader tasks.
     ///
-    /// Its id goes through the log, so that the restore is as ordered as any write and every server applies the same bytes at
-    /// the same index.
+    /// The archive's ID goes through the log, so the restore is ordered like any write and every
+    /// server applies the same bytes at the same index.
     ///
     /// # Errors
-    /// What is wrong with the archive, `No cluster leader`, or that no majority could store it; the state stays then.
+    /// Returns an error, leaving the state unchanged, if the archive is invalid, this server is not
+    /// the leader, or no majority could store the archive.
     pub async fn restore_snapshot(&self, mut archive: impl AsyncRead + Send + Unpin) -> Result<(), Error> {
         let failed = |error: std::io::Error| Error::new(format!("failed to store snapshot: {error}"));
         let arrived = self.0.restores.receive(&mut archive).await.map_err(failed)?;
@@ -47,7 +48,8 @@ impl Raft {
         match self.write(Proposal::encoded(ProposalKind::Archive, id.encode())).await? {
             Outcome::Error(error) => Err(error.prefixed(RESTORE_ERROR)),
             _ => {
-                // the archive can go when snapshots cover it; the restore itself is done
+                // The restore is complete. Take a snapshot so that the archive can be deleted
+                // sooner.
                 let inner = self.0.clone();
                 tokio::spawn(async move { duties::snapshot_and_purge(&inner).await });
                 Ok(())
@@ -55,7 +57,7 @@ impl Raft {
         }
     }
 
-    /// Has the archive stored by so many of the others that a majority has it. The rest go on for themselves.
+    /// Waits until a majority of the voters has stored the archive. The rest fetch it on their own.
     async fn spread(&self, archive: ArchiveId, term: u64) -> Result<(), Error> {
         let (_, peers) = self.configuration();
         let (own, others): (Vec<Peer>, Vec<Peer>) =
@@ -81,7 +83,8 @@ impl Raft {
         Ok(())
     }
 
-    /// Asks a server to fetch an archive from here, for as long as it cannot be reached.
+    /// Requests that a server fetch the archive from this one. Retries indefinitely while it is
+    /// unreachable.
     async fn ask_to_hold(&self, peer: &Peer, request: Bytes) -> Result<(), String> {
         let mut failures = 0;
         loop {
@@ -89,7 +92,7 @@ impl Raft {
                 let refusal = match Response::decode(answer) {
                     Ok(Response::Holds) => return Ok(()),
                     Ok(Response::Failed(text)) => text,
-                    Ok(_) => "answer to another question".to_owned(),
+                    Ok(_) => "unexpected response type".to_owned(),
                     Err(error) => error.to_string(),
                 };
                 failures += 1;
@@ -102,7 +105,7 @@ impl Raft {
     }
 }
 
-/// The archive and its cluster version, if it holds what its sums say.
+/// Verifies the archive's checksums and returns it with its cluster version.
 async fn verified(arrived: Arrived) -> Result<(Arrived, Option<u32>), Error> {
     let verifying = tribune_env::spawn_blocking(move || match arrived.received.open().map(archive::verify) {
         Ok(Ok(_)) => {

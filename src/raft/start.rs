@@ -1,4 +1,4 @@
-//! Opens what is on disk, brings the store to it, and starts the consensus library.
+//! Raft startup: opens the log and snapshots, restores the store and starts openraft.
 
 use super::archive::{self, State, read_ahead};
 use super::engine::Runtime;
@@ -28,20 +28,21 @@ use tokio::time::Instant;
 use tribune_state::{RestoreError, Store};
 use uuid::Uuid;
 
-/// Heartbeat at every multiplier: autopilot calls a server healthy whose last contact is less than 200 ms ago.
+/// Heartbeat interval. It ignores the multiplier, because autopilot requires a last contact below
+/// 200 ms.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
-/// Random part of the silence of the leader after which a server stands for election, at multiplier 1. The whole silence is
-/// this and the longest of it once more, during which nobody votes for anybody else: 0.7 to 0.9 s, a little shorter than the
-/// reference's 1 s, because heartbeats do not wait behind entries here.
+/// Range of the randomized election timeout at multiplier 1. An election starts after this timeout
+/// plus its maximum, during which followers grant no votes. The total of 0.7 to 0.9 s is slightly
+/// below Consul's 1 s, because heartbeats do not queue behind entries here.
 const ELECTION: (Duration, Duration) = (Duration::from_millis(250), Duration::from_millis(450));
-/// Time that a leader may serve reads after a quorum confirmed it, at multiplier 1. Below the time in which nobody votes
-/// for anybody else.
+/// The leader lease at multiplier 1: how long a leader may serve reads after a quorum acknowledged
+/// it. It is shorter than the time during which followers grant no votes.
 const LEASE: Duration = Duration::from_millis(400);
-/// Entries in one message to a follower.
+/// Maximum number of entries in one `AppendEntries` request.
 const MESSAGE_ENTRIES: u64 = 1024;
-/// Entries that are looked through at once.
+/// Number of entries read per batch when scanning the log.
 const SCANNED: u64 = 1024;
-/// Longest time to send a snapshot.
+/// Timeout for sending a snapshot.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(600);
 /// Age reported for a stored state whose age is unknown: above any practical `max_stale`, but below the DNS default.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -51,12 +52,12 @@ impl RaftConfig {
         if self.dev { 1 } else { self.multiplier.clamp(1, 10) }
     }
 
-    /// Longest silence of a leader.
+    /// Returns the maximum time without leader contact before an election starts.
     pub(crate) fn election_limit(&self) -> Duration {
         ELECTION.1 * 2 * self.factor()
     }
 
-    /// Time that a leader may serve reads after a quorum confirmed it.
+    /// Returns the duration of the leader lease.
     pub(crate) fn lease(&self) -> Duration {
         LEASE * self.factor()
     }
@@ -72,12 +73,12 @@ impl RaftConfig {
             install_snapshot_timeout: SNAPSHOT_LIMIT.as_millis() as u64,
             max_payload_entries: MESSAGE_ENTRIES,
             replication_lag_threshold: self.snapshots.trailing_logs.max(1),
-            // both are decided in `duties`
+            // Snapshots and purges are scheduled in `background`.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
             enable_pre_vote: Some(true),
-            // a leader that was away must be elected again, however short it was
+            // A restarted leader must be elected again, however brief the restart.
             enable_leader_restore: Some(false),
             // A server that has lost entries is removed and added again; see `admission`.
             allow_log_reversion: Some(false),
@@ -87,7 +88,7 @@ impl RaftConfig {
     }
 }
 
-/// What was found and made ready.
+/// The opened storage and the restored state machine.
 pub(crate) struct Opened {
     pub log: LogStore,
     pub snapshots: Arc<Snapshots>,
@@ -98,7 +99,7 @@ pub(crate) struct Opened {
     committed_at: Option<SystemTime>,
 }
 
-/// Opens the files. Blocks.
+/// Opens the log and snapshots and restores the store. Does blocking I/O.
 fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
     let dir = config.data_dir.as_ref().map(|dir| dir.join("raft"));
     if let Some(dir) = &dir {
@@ -134,7 +135,8 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
             return Ok(());
         }
         let restored = restored.map_err(|error| error.to_string());
-        // a damaged archive unpacks to nonsense, and that it is damaged shows at its end
+        // A corrupt archive decompresses to garbage before its checksum is reached, so prefer the
+        // checksum error.
         restored.map_err(|error| match snapshot.open().map(archive::verify) {
             Ok(Err(damage)) => damage.to_string(),
             _ => error,
@@ -166,19 +168,19 @@ fn open(config: &RaftConfig, store: &Arc<Store>) -> Result<Opened, RaftError> {
     Ok(Opened { log, snapshots, machine, restores, progress, committed_at })
 }
 
-/// What the start must know of entries that are still to be applied.
+/// The result of scanning the entries that have not been applied yet.
 #[derive(Default)]
 pub(crate) struct Ahead {
-    /// The last change of the configuration among them.
+    /// The last configuration change among them.
     membership: Option<StoredMembership>,
-    /// Index of the first restore whose archive is not here.
+    /// Index of the first restore whose archive is missing locally.
     pub missing: Option<u64>,
-    /// The entry before it, if it is one of them.
+    /// The entry before that restore, if it is among them.
     before: Option<LogId>,
 }
 
 impl Opened {
-    /// Looks through the entries from `next` on.
+    /// Scans the entries starting at `next`.
     pub async fn look_ahead(&mut self, mut next: u64) -> io::Result<Ahead> {
         let mut ahead = Ahead::default();
         loop {
@@ -205,9 +207,10 @@ impl Opened {
         }
     }
 
-    /// Sets how far the log is applied before the consensus runs. What the only voter has on disk is committed, whether it came to
-    /// note that or not. An archive can only be fetched from the others later: from its restore on, entries are applied when the
-    /// leader says again that they are committed.
+    /// Determines how far the log is applied before Raft starts. On a sole voter, every entry on
+    /// disk is committed, whether or not the commit index was stored. A missing restore archive can
+    /// only be fetched later, so entries from that restore on wait until the leader reports them
+    /// committed again.
     ///
     /// Returns the age of the resulting state, or `None` if this server has not yet received a state that it may serve.
     async fn settle_committed(&mut self, id: Uuid) -> io::Result<Option<Duration>> {
@@ -237,7 +240,7 @@ pub(crate) async fn start(
     transport: Arc<dyn Transport>,
 ) -> Result<Raft, RaftError> {
     let id = Uuid::parse_str(&config.node_id)
-        .map_err(|_| RaftError::Config(format!("node id {:?} is no UUID", config.node_id)))?;
+        .map_err(|_| RaftError::Config(format!("node id {:?} is not a UUID", config.node_id)))?;
     let mut engine_config = config.engine()?;
     let opening = {
         let (config, store) = (config.clone(), store.clone());
@@ -255,7 +258,7 @@ pub(crate) async fn start(
     let engine_config = Arc::new(engine_config);
     let peers = Arc::new(Peers::new(transport, local.clone()));
     let transport: Arc<dyn Transport> = peers.clone();
-    let refused = |error: &dyn std::fmt::Display| RaftError::Engine(format!("raft could not start: {error}"));
+    let refused = |error: &dyn std::fmt::Display| RaftError::Engine(format!("failed to start raft: {error}"));
     let starting = openraft::Raft::new(id, engine_config, Network(peers.clone()), log.clone(), machine);
     let seed = tribune_env::rng().random();
     let engine = Runtime::scope(seed, starting).await.map_err(|error| refused(&error))?;

@@ -1,4 +1,4 @@
-//! Whole servers in one process, talking over channels: elections, replication, snapshots, restores, crashes.
+//! In-process cluster tests: elections, replication, snapshots, restores and crashes.
 
 use super::*;
 use async_trait::async_trait;
@@ -13,7 +13,7 @@ use tribune_types::{DirEntry, KvOp, KvRequest};
 
 mod admission;
 
-/// Longest wait for a condition; only a failing test waits that long.
+/// Timeout for every wait. Only a failing test reaches it.
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn set(key: &str, value: &str) -> Command {
@@ -30,7 +30,7 @@ fn value(store: &Store, key: &str) -> Option<String> {
     entry(store, key).map(|entry| String::from_utf8_lossy(&entry.value.0).into_owned())
 }
 
-/// Waits until something is true, looking again every few milliseconds.
+/// Polls every few milliseconds until `holds` returns true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waited = timeout(LIMIT, async {
         while !holds() {
@@ -58,7 +58,7 @@ async fn alone(dir: Option<&Path>) -> (Raft, Arc<Store>) {
     (raft, store)
 }
 
-/// Carries messages between the servers of one process, except over cut links.
+/// An in-memory network that can isolate servers.
 #[derive(Default)]
 struct Switch {
     servers: Mutex<HashMap<String, Raft>>,
@@ -123,7 +123,7 @@ impl Cluster {
         Member { raft, store, dir }
     }
 
-    /// Three servers with a leader.
+    /// Starts three servers and waits for a leader.
     async fn start() -> Cluster {
         let switch = Arc::new(Switch::default());
         let mut members = Vec::new();
@@ -142,7 +142,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits for a leader that is none of these.
+    /// Waits for a leader that is not in `except` and returns its position.
     async fn leader(&self, except: &[usize]) -> usize {
         let mut found = None;
         until("a leader", || {
@@ -176,7 +176,7 @@ async fn a_lone_server_leads_at_once_and_indexes_begin_at_one() {
     let (index, peers) = raft.configuration();
     assert_eq!(index, 1);
     assert_eq!(peers, [Peer { id: Uuid::from_u128(1).to_string(), address: "127.0.0.1:8300".into(), voter: true }]);
-    // configuration, the leader's own entry, the write
+    // The entries are the configuration, the leader's no-op and the write.
     assert_eq!((entry(&store, "a").unwrap().modify_index, raft.applied_index()), (3, 3));
     assert_eq!(raft.leader().unwrap().address, "127.0.0.1:8300");
     raft.verify_leader().await.unwrap();
@@ -266,7 +266,7 @@ async fn a_server_comes_back_with_what_it_acknowledged() {
     raft.shutdown().await;
 }
 
-/// Child of the next test: acknowledges numbers until it is killed.
+/// The child process of the crash tests. It writes and acknowledges numbers until it is killed.
 #[tokio::test]
 #[ignore = "runs as a child process of the crash test"]
 async fn child_that_writes_until_it_is_killed() {
@@ -389,7 +389,7 @@ async fn an_isolated_leader_stops_leading_and_follows_when_it_is_back() {
 #[tokio::test]
 async fn each_write_of_a_group_gets_its_own_outcome_also_when_others_go_away() {
     let (raft, store) = alone(None).await;
-    // more than one group takes; every third compares with an index that its key has not
+    // More writes than fit in one batch. Every third one uses a CAS index that does not match.
     let write = |number: u64| {
         let dir_ent =
             DirEntry { key: number.to_string(), modify_index: u64::from(number % 3 == 1), ..DirEntry::default() };
@@ -448,7 +448,7 @@ async fn a_term_that_was_given_up_has_no_lease_any_more() {
     cluster.write(first, "a", "1").await;
     until("the lease", || raft.has_lease()).await;
     let term = raft.term();
-    // the target never hears that it is to lead
+    // The target never receives the transfer request.
     cluster.switch.isolated.lock().insert(cluster.id(target));
     let handing = tokio::spawn({
         let (raft, target) = (raft.clone(), cluster.id(target));
@@ -494,7 +494,7 @@ async fn a_server_that_lags_behind_the_log_receives_a_snapshot() {
     cluster.write(leader, "after", "1").await;
     cluster.everywhere("after", "1").await;
 
-    // and it starts from that snapshot
+    // The server can also restart from that snapshot.
     let (id, n) = (cluster.id(away), away as u128 + 1);
     cluster.switch.servers.lock().remove(&id);
     let Member { raft, dir, .. } = cluster.members.remove(away);
@@ -547,7 +547,7 @@ async fn a_restore_replaces_the_state_of_every_server_and_continues_above_the_ar
     assert_eq!(archive::verify(saved.file).unwrap(), saved.meta);
 }
 
-/// An archive with the key `app/lock`.
+/// Returns the path of an archive that contains the key `app/lock`.
 fn recorded_archive() -> PathBuf {
     PathBuf::from(format!("{}/../../tests/vectors/snapshot-acl.snap", env!("CARGO_MANIFEST_DIR")))
 }
@@ -594,7 +594,7 @@ async fn a_server_without_the_archive_of_a_restore_fetches_it() {
         assert_eq!((value(&member.store, "before"), entry(&member.store, "after")), (None, expected.clone()));
         assert!(value(&member.store, "app/lock").is_some());
     }
-    // one that crashed between the entry and the archive comes to it again when it starts
+    // A server that crashed after the entry but before storing the archive fetches it on restart.
     cluster.restart(away, |dir| empty(&dir.join("raft/restores"))).await;
     let store = &cluster.members[away].store;
     until("it has all again", || entry(store, "after") == expected).await;
@@ -654,7 +654,7 @@ async fn a_restore_that_no_majority_can_store_changes_nothing() {
     let leader = cluster.leader(&[]).await;
     cluster.write(leader, "a", "1").await;
     for at in (0..3).filter(|at| *at != leader) {
-        // a file stands where the archive shall go
+        // Put a file in place of the archive directory.
         let dir = cluster.members[at].dir.path().join("raft/restores");
         empty(&dir);
         std::fs::write(dir, "").unwrap();
@@ -674,7 +674,7 @@ async fn a_leader_tells_how_long_others_were_silent_and_nothing_of_itself() {
     assert_eq!(raft.peer_contacts(), BTreeMap::new());
     let cluster = Cluster::start().await;
     let leader = cluster.leader(&[]).await;
-    until("the others answer", || cluster.members[leader].raft.peer_contacts().len() == 2).await;
+    until("the others respond", || cluster.members[leader].raft.peer_contacts().len() == 2).await;
     assert!(!cluster.members[leader].raft.peer_contacts().contains_key(&cluster.id(leader)));
 }
 
@@ -708,7 +708,7 @@ async fn other_rules_for_snapshots_hold_at_once() {
     };
     write(60).await;
     assert!(raft.0.snapshots.newest().is_none(), "30 s are not over");
-    // the interval that is waited for is the new one
+    // The new interval replaces the wait in progress.
     let often = SnapshotRules { interval: Duration::from_millis(5), threshold: 20, trailing_logs: 1000 };
     raft.configure(often);
     until("a first snapshot", || raft.0.snapshots.newest().is_some()).await;
@@ -774,7 +774,7 @@ async fn nothing_unreadable_enters_the_log_and_what_is_there_is_passed_over() {
     let refused = raft.propose(set("large", &"x".repeat(33 << 20))).await.unwrap_err();
     assert_eq!(refused, Error::bad_request("Request cannot be stored: longer than 33554432 bytes"));
     raft.propose(set("a", "1")).await.unwrap();
-    // entries of a version that did not look
+    // Entries from a version that did not validate commands.
     for entry in [&[][..], &[0, 0x91], &[2, 0x81]] {
         let written = raft.write(Proposal::encoded(ProposalKind::Command, Bytes::from(entry.to_vec()))).await;
         assert!(matches!(written.unwrap(), Outcome::Error(_)), "{entry:?}");
@@ -828,7 +828,7 @@ async fn peers_json_gives_a_server_a_new_configuration() {
 async fn a_server_stops_at_a_cluster_version_that_it_does_not_support() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, _) = alone(Some(dir.path())).await;
-    // The leader never proposes this. It stands in for the entry of a newer leader.
+    // The leader never proposes this. It simulates an entry from a newer leader.
     assert!(raft.propose(Command::ClusterVersion(99)).await.is_err());
     let reason = timeout(LIMIT, raft.failure()).await.unwrap();
     assert!(reason.contains("the cluster is at version 99, but this server supports"), "{reason}");

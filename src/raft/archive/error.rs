@@ -1,24 +1,24 @@
-//! Why an archive was refused, in the reference's words (`spec/snapshot.md` 1).
+//! Errors for invalid snapshot archives, with the same messages as Consul (`spec/snapshot.md` 1).
 
-/// An archive that cannot be read, or does not hold what its sums say.
+/// A snapshot archive is unreadable or fails its checksums.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// Not gzip at all.
+    /// The input is not gzip.
     #[error("failed to decompress snapshot: {0}")]
     Decompress(String),
-    /// Something between the gzip header and the end of the tar is wrong.
+    /// The content between the gzip header and the end of the tar is invalid.
     #[error("failed to read snapshot file: {0}")]
     Content(String),
-    /// Bytes behind the end of the tar, or a wrong gzip trailer.
+    /// There is data after the end of the tar, or the gzip trailer is invalid.
     #[error("{0}")]
     Trailer(String),
-    /// A format version that this program does not know.
+    /// The format version is not supported.
     #[error("unsupported snapshot version {0}")]
     Version(u32),
-    /// `state.bin` is not as long as the metadata says.
+    /// The size of `state.bin` does not match the metadata.
     #[error("failed to write snapshot, size didn't match ({found} != {expected})")]
     Size {
-        /// Bytes of `state.bin`.
+        /// The actual size of `state.bin`.
         found: u64,
         /// `Size` of `meta.json`.
         expected: u64,

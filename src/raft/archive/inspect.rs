@@ -1,5 +1,5 @@
-//! Counts and sizes of the records in an archive, for `snapshot inspect` (`spec/snapshot.md` 6), and the records one by one
-//! for `snapshot decode`.
+//! Record statistics for `snapshot inspect` (`spec/snapshot.md` 6), and a record reader for
+//! `snapshot decode`.
 
 use super::{ArchiveError, Meta, State};
 use serde::Deserialize;
@@ -55,10 +55,10 @@ const TYPE_NAMES: [&str; 44] = [
     "UpdateManualVirtualIPRequestType",
 ];
 
-/// Type byte of a key.
+/// Type byte of a KV record.
 const KVS: u8 = 2;
 
-/// Printed name of a record type.
+/// Returns the display name of a record type.
 pub fn type_name(kind: u8) -> String {
     match TYPE_NAMES.get(kind as usize) {
         Some(name) if !name.is_empty() => (*name).to_owned(),
@@ -69,45 +69,45 @@ pub fn type_name(kind: u8) -> String {
 /// How keys are grouped.
 #[derive(Clone, Debug)]
 pub struct KvOptions {
-    /// Leading parts of a key, split at `/`, that make its group.
+    /// Number of leading `/`-separated segments by which keys are grouped.
     pub depth: usize,
-    /// Only keys with this prefix.
+    /// Only keys with this prefix are counted.
     pub filter: String,
 }
 
-/// Records of one type.
+/// Statistics for one record type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeStat {
-    /// Printed name.
+    /// Display name.
     pub name: String,
-    /// Bytes with type bytes.
+    /// Total size in bytes, including type bytes.
     pub sum: u64,
-    /// Records.
+    /// Number of records.
     pub count: u64,
 }
 
-/// Keys of one group.
+/// Statistics for one group of keys.
 pub type KvStat = TypeStat;
 
-/// What is in an archive.
+/// A summary of an archive's contents.
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// Its metadata.
+    /// The archive's metadata.
     pub meta: Meta,
-    /// By type: size down, then name up.
+    /// Statistics per record type, sorted by size descending, then by name.
     pub types: Vec<TypeStat>,
-    /// Bytes of all records.
+    /// Total size of all records in bytes.
     pub total_size: u64,
-    /// By group of keys, if asked for: size down, then name up.
+    /// Statistics per key group if requested, sorted by size descending, then by name.
     pub kv: Option<Vec<KvStat>>,
-    /// Bytes of all grouped keys.
+    /// Total size of the grouped keys in bytes.
     pub total_size_kv: u64,
 }
 
-/// The records of a `state.bin`, one by one.
+/// Reads the records of a `state.bin` one at a time.
 pub struct Records<R> {
     from: BufReader<R>,
-    /// Bytes of the header that stands before the first record.
+    /// The header that precedes the first record.
     header: Vec<u8>,
     record: Vec<u8>,
 }
@@ -121,12 +121,12 @@ impl<R: Read> Records<R> {
         Ok(Records { from, header, record: Vec::new() })
     }
 
-    /// The header, msgpack.
+    /// Returns the MessagePack-encoded header.
     pub fn header(&self) -> &[u8] {
         &self.header
     }
 
-    /// The next record: its type byte and its msgpack value.
+    /// Reads the next record and returns its type byte and MessagePack value.
     pub fn read(&mut self) -> Result<Option<(u8, &[u8])>, ArchiveError> {
         let mut kind = [0];
         match self.from.read(&mut kind) {
@@ -182,7 +182,7 @@ fn count(state: impl Read, kv: Option<&KvOptions>) -> Result<Inspection, Archive
     let mut records = Records::open(state)?;
     let mut types: BTreeMap<u8, Tally> = BTreeMap::new();
     let mut groups: BTreeMap<String, Tally> = BTreeMap::new();
-    // the first record also counts the header
+    // The header's size is attributed to the first record.
     let mut extra = records.header().len() as u64;
     while let Some((kind, value)) = records.read()? {
         let bytes = value.len() as u64 + 1;

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use serde::{Deserialize, Serialize};
 
-/// Version that every snapshot written here carries.
+/// The format version of snapshots that Tribune writes.
 pub const VERSION: u32 = 1;
 
 /// Raft metadata of a snapshot.
@@ -19,7 +19,7 @@ pub struct Meta {
     pub index: u64,
     /// Term of that entry.
     pub term: u64,
-    /// Old form of the server addresses: base64 of a msgpack array. Written, never read.
+    /// Legacy server addresses, as a base64 MessagePack array. Written but never read.
     #[serde(deserialize_with = "crate::archive::meta::null_as_default")]
     pub peers: String,
     /// The servers at that index.
@@ -27,14 +27,15 @@ pub struct Meta {
     pub configuration: Configuration,
     /// Log index of that configuration.
     pub configuration_index: u64,
-    /// Bytes of `state.bin`.
+    /// Size of `state.bin` in bytes.
     pub size: u64,
-    /// What this server needs to continue its own log; readers of the reference ignore it. Absent in the usual case.
+    /// A Tribune extension that lets this server continue its log. Consul ignores it. Usually
+    /// absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_position: Option<LogPosition>,
 }
 
-/// A server set.
+/// A Raft configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Configuration {
@@ -56,7 +57,7 @@ pub struct Server {
     pub address: String,
 }
 
-/// Where a snapshot stands in this server's own log, where that does not follow from the other fields.
+/// The snapshot's position in the local log, for cases where the other fields do not determine it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LogPosition {
@@ -64,11 +65,11 @@ pub struct LogPosition {
     pub offset: u64,
     /// Term of the configuration.
     pub configuration_term: u64,
-    /// Voter ids of each half of a change that was under way.
+    /// The voter IDs of each half of a joint configuration, if a change was in progress.
     pub joint: Vec<Vec<String>>,
 }
 
-/// `null` reads as the empty value, as the reference's decoder has it.
+/// Deserializes `null` as the default value, as Consul does.
 pub(crate) fn null_as_default<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: serde::Deserializer<'de>,
@@ -78,7 +79,7 @@ where
 }
 
 impl Meta {
-    /// The old form of the addresses: a msgpack array of byte strings, in base64.
+    /// Encodes addresses in the legacy `Peers` format: a base64 MessagePack array of byte strings.
     pub fn encode_peers(addresses: &[&str]) -> String {
         let mut bytes = Vec::new();
         let write = |bytes: &mut Vec<u8>| -> Result<(), rmp::encode::ValueWriteError> {

@@ -1,7 +1,7 @@
 //! Snapshot archives: a gzip tar of `meta.json`, `state.bin` and `SHA256SUMS` (`spec/snapshot.md` 1, 2).
 //!
-//! The one format of raft's own snapshots, `snapshot save` and backups. Writing and reading stream: `state.bin` never has
-//! to fit into memory.
+//! Raft snapshots, `snapshot save` and backups all use this format. Reading and writing are
+//! streaming, so `state.bin` never has to fit in memory.
 
 mod error;
 pub mod inspect;

@@ -1,4 +1,5 @@
-//! Reading an archive: members in any order, sums at the end, nothing behind it (`spec/snapshot.md` 1).
+//! Reads and verifies snapshot archives. Members may come in any order, checksums are verified at
+//! the end, and trailing data is an error (`spec/snapshot.md` 1).
 
 use super::tar::{Gunzip, TarReader};
 use super::write::hex;
@@ -6,21 +7,21 @@ use super::{ArchiveError, Meta, Sum};
 use std::io::{self, Read, Write};
 use tribune_telemetry::limits;
 
-/// Longest `meta.json` and `SHA256SUMS`; real ones have some hundred bytes.
+/// Maximum size in bytes of `meta.json` and `SHA256SUMS`. Real ones have a few hundred.
 const SMALL_MEMBER_MAX: u64 = 1 << 20;
 
-/// Bytes that an archive may unpack to whatever it looks like, and for each byte that it has itself. Zeros can be packed
-/// a thousandfold; states are packed three to twenty times.
+/// Decompression bomb limit. Any archive may expand to 1 GiB; beyond that the ratio must stay below
+/// 200. Zeros compress about 1000:1, real states 3:1 to 20:1.
 const UNPACKED: Bounds = Bounds { free: 1 << 30, per_byte: 200 };
 
-/// How much an archive may unpack to.
+/// A decompression limit: `free` bytes are always allowed, or `per_byte` times the compressed size.
 #[derive(Clone, Copy)]
 pub(super) struct Bounds {
     pub free: u64,
     pub per_byte: u64,
 }
 
-/// What was seen of an archive.
+/// The metadata, checksums and sizes collected so far.
 #[derive(Default)]
 struct Seen {
     meta: Meta,
@@ -30,11 +31,11 @@ struct Seen {
     sums: Vec<u8>,
 }
 
-/// Where the walk over the members stands.
+/// The reader's position after skipping the small members.
 enum Step {
     /// At the beginning of `state.bin`.
     State,
-    /// Behind the last member.
+    /// After the last member.
     End,
 }
 
@@ -43,7 +44,7 @@ struct Members<R: Read> {
     tar: TarReader<Gunzip<R>>,
     seen: Seen,
     bounds: Bounds,
-    /// The sums of the members say whether it is whole, and not those of gzip alone.
+    /// Whether to verify the members' SHA-256 checksums in addition to the gzip CRC.
     is_summed: bool,
 }
 
@@ -94,7 +95,7 @@ impl<R: Read> Members<R> {
         }
     }
 
-    /// Some bytes of the state; 0 at its end.
+    /// Reads the next bytes of the state. Returns 0 at its end.
     fn read_state(&mut self, into: &mut [u8]) -> Result<usize, ArchiveError> {
         let read =
             self.tar.read(into).map_err(|error| content(format!("failed to read or write snapshot data: {error}")))?;
@@ -114,7 +115,7 @@ impl<R: Read> Members<R> {
         Ok(read)
     }
 
-    /// Everything that can only be said at the end.
+    /// Verifies the checksums, trailer, version and size after the last member.
     fn conclude(mut self) -> Result<Meta, ArchiveError> {
         if self.is_summed {
             check_sums(&self.seen).map_err(|text| content(format!("failed checking integrity of snapshot: {text}")))?;
@@ -168,7 +169,7 @@ pub fn read(archive: impl Read, state: impl Write) -> Result<Meta, ArchiveError>
     read_within(archive, state, UNPACKED)
 }
 
-/// [`read`] within other bounds.
+/// Like [`read`], but with a custom decompression limit.
 pub(super) fn read_within(archive: impl Read, mut state: impl Write, bounds: Bounds) -> Result<Meta, ArchiveError> {
     let mut members = Members::open(archive, bounds)?;
     let mut buffer = vec![0; 64 << 10];
@@ -191,21 +192,21 @@ pub fn verify(archive: impl Read) -> Result<Meta, ArchiveError> {
     read(archive, io::sink())
 }
 
-/// `state.bin` of an archive as a stream that fails instead of ending when anything in the archive is wrong: whoever reads it
-/// to its end has read a verified state.
+/// Streams the `state.bin` of an archive. It returns an error instead of EOF if the archive is
+/// invalid, so a state that was read to the end is verified.
 pub struct State<R: Read> {
     members: Option<Members<R>>,
     meta: Meta,
 }
 
 impl<R: Read> State<R> {
-    /// Goes to the state.
+    /// Opens an archive and advances to `state.bin`.
     pub fn open(archive: R) -> Result<State<R>, ArchiveError> {
         State::begin(Members::open(archive, UNPACKED)?)
     }
 
-    /// [`State::open`] for an archive that was written or verified here. What the disk has done to it since then shows by the sums of
-    /// gzip (CRC-32), which take a tenth of the time of SHA-256.
+    /// Like [`State::open`], for an archive that this server wrote or already verified. It skips
+    /// SHA-256, because gzip's CRC-32 detects disk corruption in a tenth of the time.
     pub fn open_own(archive: R) -> Result<State<R>, ArchiveError> {
         State::begin(Members { is_summed: false, ..Members::open(archive, UNPACKED)? })
     }
@@ -220,7 +221,8 @@ impl<R: Read> State<R> {
         }
     }
 
-    /// The metadata, if it came before the state (it does in every archive written here) or the state was read to its end.
+    /// Returns the metadata. It is valid if it preceded the state (as in every archive that Tribune
+    /// writes) or the state was read to the end.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }

@@ -1,8 +1,9 @@
-//! SHA-256, as archives are named and checked by.
+//! The SHA-256 digest that identifies and verifies archives.
 
 use ring::digest::{Context, SHA256};
 
-/// The sum of the bytes so far. `ring` makes it in half the time where the processor has no instructions for it.
+/// An incremental SHA-256 hasher. It uses `ring`, which is twice as fast on CPUs without SHA
+/// instructions.
 #[derive(Clone)]
 pub(crate) struct Sum(Context);
 
@@ -13,19 +14,19 @@ impl Default for Sum {
 }
 
 impl Sum {
-    /// The sum of these bytes.
+    /// Returns the digest of `bytes`.
     pub fn of(bytes: &[u8]) -> [u8; 32] {
         let mut sum = Sum::default();
         sum.update(bytes);
         sum.finish()
     }
 
-    /// Adds bytes.
+    /// Hashes more bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The sum of all of them.
+    /// Returns the digest.
     pub fn finish(self) -> [u8; 32] {
         self.0.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
     }

@@ -1,14 +1,14 @@
-//! The few parts of tar and gzip that an archive needs, with the reference's words for what is broken.
+//! The subset of tar and gzip that snapshot archives need, with the same error messages as Consul.
 
 use flate2::bufread::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 const BLOCK: usize = 512;
 
-/// Decompresses and words errors as the reference does.
+/// A gzip decoder whose error messages match Consul's.
 pub(crate) struct Gunzip<R: Read>(MultiGzDecoder<BufReader<Taken<R>>>);
 
-/// Counts the bytes that were taken.
+/// Counts the bytes read.
 struct Taken<R> {
     from: R,
     bytes: u64,
@@ -23,7 +23,7 @@ impl<R: Read> Read for Taken<R> {
 }
 
 impl<R: Read> Gunzip<R> {
-    /// Looks at the header. The error is the reason alone.
+    /// Checks the gzip header. The error is the bare reason, without context.
     pub fn new(from: R) -> Result<Gunzip<R>, String> {
         let mut from = BufReader::with_capacity(64 << 10, Taken { from, bytes: 0 });
         let head = from.fill_buf().map_err(|error| error.to_string())?;
@@ -37,7 +37,7 @@ impl<R: Read> Gunzip<R> {
 }
 
 impl<R: Read> Gunzip<R> {
-    /// Bytes of the packed form that were read.
+    /// Returns the number of compressed bytes read.
     pub fn packed(&self) -> u64 {
         self.0.get_ref().get_ref().bytes
     }
@@ -62,19 +62,19 @@ impl<R: Read> Read for Gunzip<R> {
     }
 }
 
-/// A member's name and length.
+/// The name and size of a tar member.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub name: String,
     pub size: u64,
 }
 
-/// Reads members one after the other.
+/// Reads tar members sequentially.
 pub(crate) struct TarReader<R> {
     from: R,
     /// Bytes of the current member that were not read yet.
     left: u64,
-    /// Fill bytes behind the current member.
+    /// Padding after the current member.
     pad: u64,
 }
 
@@ -91,7 +91,7 @@ impl<R: Read> TarReader<R> {
         TarReader { from, left: 0, pad: 0 }
     }
 
-    /// Goes to the next member, over what is left of the present one. `None` at the end.
+    /// Skips the rest of the current member and returns the next one, or `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<Member>> {
         loop {
             let skip = self.left + self.pad;
@@ -112,14 +112,14 @@ impl<R: Read> TarReader<R> {
             self.pad = (BLOCK as u64 - member.size % BLOCK as u64) % BLOCK as u64;
             match kind {
                 b'0' | 0 | b'7' => return Ok(Some(member)),
-                // extended headers only refine times and owners of the next member
+                // Extended headers only refine the next member's timestamps and owner.
                 b'x' | b'g' => continue,
                 _ => return Ok(Some(member)),
             }
         }
     }
 
-    /// A whole block, or nothing at the end of the stream.
+    /// Reads one block, or returns `None` at the end of the stream.
     fn block(&mut self) -> io::Result<Option<[u8; BLOCK]>> {
         let mut block = [0; BLOCK];
         let mut filled = 0;
@@ -168,7 +168,7 @@ fn header(block: &[u8; BLOCK]) -> io::Result<(u8, Member)> {
     Ok((block[156], Member { name, size: number(&block[124..136]).ok_or_else(bad)? }))
 }
 
-/// An octal field, or a binary one as GNU tar writes large values.
+/// Parses an octal field, or the binary form that GNU tar uses for large values.
 fn number(field: &[u8]) -> Option<u64> {
     if field[0] & 0x80 != 0 {
         let mut value = u64::from(field[0] & 0x7f);
@@ -181,14 +181,14 @@ fn number(field: &[u8]) -> Option<u64> {
     if text.is_empty() { Some(0) } else { u64::from_str_radix(text, 8).ok() }
 }
 
-/// Writes a member: its header, its content, its fill bytes.
+/// Writes a member's header, content and padding.
 pub(crate) fn write_member(out: &mut impl Write, name: &str, content: &[u8], modified: u64) -> io::Result<()> {
     write_header(out, name, content.len() as u64, modified)?;
     out.write_all(content)?;
     write_fill(out, content.len() as u64)
 }
 
-/// Announces a member of `size` bytes.
+/// Writes the header for a member of `size` bytes.
 pub(crate) fn write_header(out: &mut impl Write, name: &str, size: u64, modified: u64) -> io::Result<()> {
     let mut header = tar::Header::new_ustar();
     header.set_path(name)?;
@@ -202,7 +202,7 @@ pub(crate) fn write_header(out: &mut impl Write, name: &str, size: u64, modified
     out.write_all(header.as_bytes())
 }
 
-/// Fills the last block of a member of `size` bytes.
+/// Pads the last block of a member of `size` bytes.
 pub(crate) fn write_fill(out: &mut impl Write, size: u64) -> io::Result<()> {
     out.write_all(&[0; BLOCK][..(BLOCK - (size % BLOCK as u64) as usize) % BLOCK])
 }
@@ -212,7 +212,7 @@ pub(crate) fn write_end(out: &mut impl Write) -> io::Result<()> {
     out.write_all(&[0; 2 * BLOCK])
 }
 
-/// Counts what passes.
+/// Counts the bytes written.
 pub(crate) struct Counted<W> {
     pub out: W,
     pub written: u64,

@@ -1,4 +1,4 @@
-//! The reference's archives, what is written here, and every way to refuse one.
+//! Tests for reading Consul's archives, round trips, and rejecting invalid archives.
 
 use super::tar::{write_end, write_member};
 use super::write::hex;
@@ -15,7 +15,7 @@ fn expected(name: &str) -> serde_json::Value {
     serde_json::from_slice(&vector(name)).expect("JSON beside the recorded bytes")
 }
 
-/// Members in order, then what follows the end of the tar.
+/// Builds an archive from `members`, with `behind` appended after the end of the tar.
 fn archive(members: &[(&str, &[u8])], behind: &[u8]) -> Vec<u8> {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     for (name, bytes) in members {
@@ -197,7 +197,7 @@ fn a_broken_tar_is_refused() {
 #[test]
 fn no_flipped_byte_of_an_archive_goes_unnoticed() {
     let good = vector("snapshot-acl.snap");
-    // the ten bytes of the gzip header hold a time and a system that nothing depends on
+    // Skip the 10-byte gzip header, whose timestamp and OS fields are not verified.
     for at in (10..good.len()).step_by(37) {
         let mut bad = good.clone();
         bad[at] ^= 0x10;
@@ -214,7 +214,7 @@ fn an_archive_that_unpacks_to_far_more_than_it_is_is_refused() {
     assert!(error.contains("bytes of the archive unpack to more than"), "{error}");
     let bounds = super::read::Bounds { free: 2 << 20, per_byte: 100 };
     let error = super::read::read_within(&bomb[..], std::io::sink(), bounds).unwrap_err().to_string();
-    assert!(error.contains("file missing for"), "small ones may be what they like: {error}");
+    assert!(error.contains("file missing for"), "small archives may have any ratio: {error}");
 }
 
 #[test]

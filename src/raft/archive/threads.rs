@@ -1,16 +1,18 @@
-//! Packing and unpacking an archive takes as long as reading tables and making them, so each is done by a thread of its own.
+//! Runs archive compression and decompression on a separate thread, because they take as long as
+//! serializing and restoring the tables.
 
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::panic::resume_unwind;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-/// Bytes that are handed over at once.
+/// Size in bytes of the chunks passed between the threads.
 const CHUNK: usize = 64 << 10;
-/// How many times that one thread may be ahead of the other.
+/// Number of chunks by which one thread may run ahead of the other.
 const QUEUE: usize = 8;
 
-/// Lets `use_it` read what another thread reads from `from` meanwhile. The other stops where `use_it` does.
+/// Runs `consume` on data that a background thread reads ahead from `from`. The thread stops when
+/// `consume` returns.
 pub(crate) fn read_ahead<T>(from: &mut (impl Read + Send), use_it: impl FnOnce(&mut dyn Read) -> T) -> T {
     let (chunks, coming) = sync_channel(QUEUE);
     thread::scope(|scope| {
@@ -31,13 +33,13 @@ pub(crate) fn read_ahead<T>(from: &mut (impl Read + Send), use_it: impl FnOnce(&
     })
 }
 
-/// What the other thread has read.
+/// Reads the chunks produced by the background thread.
 struct Coming {
     coming: Receiver<io::Result<Vec<u8>>>,
     chunk: Vec<u8>,
-    /// Bytes of the chunk that were handed out.
+    /// Number of bytes of `chunk` already consumed.
     used: usize,
-    /// The end was reached: only an empty chunk says so.
+    /// Whether EOF was reached, which an empty chunk signals.
     is_over: bool,
 }
 
@@ -53,10 +55,10 @@ impl Read for Coming {
     }
 }
 
-/// Lets `write_it` write what another thread writes to `out` meanwhile.
+/// Runs `produce` while a background thread writes its output to `out`.
 ///
 /// # Errors
-/// Those of `out` before those of `write_it`.
+/// Returns an error if `out` or `produce` fails. An error from `out` takes precedence.
 pub(crate) fn write_behind(
     out: &mut (impl Write + Send),
     write_it: impl FnOnce(&mut dyn Write) -> io::Result<()>,
@@ -75,7 +77,7 @@ pub(crate) fn write_behind(
     })
 }
 
-/// What the other thread is to write.
+/// Sends chunks to the background thread.
 struct Going(SyncSender<Vec<u8>>);
 
 impl Write for Going {
@@ -93,7 +95,7 @@ impl Write for Going {
 mod tests {
     use super::*;
 
-    /// Gives what it has, and then an error.
+    /// Yields its bytes, then an error.
     struct Broken<'a>(&'a [u8]);
 
     impl Read for Broken<'_> {

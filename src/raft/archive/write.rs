@@ -1,7 +1,8 @@
 //! Writing an archive: `meta.json`, `state.bin`, `SHA256SUMS`, in this order and in one pass.
 //!
-//! The length of the state stands in front of it and is known behind it. So what comes first has a gzip member of its own (RFC 1952 2.2),
-//! which is written last, into room that was left for it.
+//! The size of the state precedes it in the archive, but is only known after writing it. The front
+//! of the archive is therefore a separate gzip member (RFC 1952 2.2) that is written last, into
+//! reserved space.
 
 use super::tar::{Counted, write_end, write_fill, write_header, write_member};
 use super::threads::write_behind;
@@ -10,10 +11,10 @@ use flate2::{Compression, GzBuilder};
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::time::UNIX_EPOCH;
 
-/// Level of the compression: most of its effect for a fraction of the time.
+/// The gzip level, which gives most of the compression in a fraction of the time.
 const LEVEL: u32 = 1;
 
-/// Writes an archive to the beginning of `out`, and the length of the state into `meta`.
+/// Writes an archive at the start of `out`, and stores the size of the state in `meta`.
 pub fn write<W: Write + Seek + Send>(
     mut out: W,
     meta: &mut Meta,
@@ -42,11 +43,12 @@ pub fn write<W: Write + Seek + Send>(
     Ok(out)
 }
 
-/// `meta.json` and the header of `state.bin`, not compressed, with `fill` bytes that say nothing; and the sum of `meta.json`.
+/// Returns an uncompressed gzip member with `meta.json`, the header of `state.bin` and `fill` bytes
+/// of padding. Also returns the digest of `meta.json`.
 fn front(meta: &Meta, modified: u64, fill: usize) -> io::Result<(Vec<u8>, [u8; 32])> {
     let mut json = serde_json::to_vec(meta)?;
     json.push(b'\n');
-    // an extra field (RFC 1952 2.3.1.1): two letters, its length, its content
+    // A gzip extra field (RFC 1952 2.3.1.1): a two-letter ID, the length and the content.
     let mut extra = b"to".to_vec();
     extra.extend_from_slice(&(fill as u16).to_le_bytes());
     extra.resize(extra.len() + fill, 0);
@@ -73,7 +75,7 @@ impl Write for Summed<'_> {
     }
 }
 
-/// Lower-case hex.
+/// Encodes bytes as lowercase hex.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

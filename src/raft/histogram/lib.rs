@@ -1,8 +1,10 @@
-//! Histograms for the consensus library, in place of the crate of this name (`[patch.crates-io]` in the top `Cargo.toml`).
+//! A minimal replacement for openraft's `base2histogram` dependency (`[patch.crates-io]` in the
+//! workspace `Cargo.toml`).
 //!
-//! openraft counts batch sizes and latencies for statistics that Tribune never asks for. The crate that it uses fills 27 MB of
-//! lookup tables at the first count, more than half of an idle server. This one counts by powers of two in half a kilobyte. It has
-//! the calls that openraft makes and no others, so an openraft that needs more does not compile.
+//! openraft records batch sizes and latencies for statistics that Tribune never reads. The original
+//! crate fills 27 MB of lookup tables on first use, more than half of an idle server's memory. This
+//! one uses power-of-two buckets in half a kilobyte. It only implements the API that openraft uses,
+//! so an openraft version that needs more fails to compile.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -10,7 +12,7 @@ use std::marker::PhantomData;
 /// Buckets: one for zero, and one for each power of two.
 const BUCKETS: usize = 65;
 
-/// How often values occurred, by their number of bits. `T` has no meaning here.
+/// A histogram with one bucket per bit length. `T` exists only for API compatibility.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
@@ -18,8 +20,8 @@ pub struct Histogram<T = ()> {
 }
 
 impl<T> Histogram<T> {
-    /// Nothing counted yet.
-    #[expect(clippy::new_without_default, reason = "openraft does not ask for it")]
+    /// Creates an empty histogram.
+    #[expect(clippy::new_without_default, reason = "openraft does not need it")]
     pub fn new() -> Self {
         Histogram { counts: [0; BUCKETS], slots: PhantomData }
     }
@@ -34,7 +36,7 @@ impl<T> Histogram<T> {
         self.counts[(u64::BITS - value.leading_zeros()) as usize] += count;
     }
 
-    /// Percentiles, each as the largest value of its bucket.
+    /// Returns the percentiles, each as the upper bound of its bucket.
     pub fn percentile_stats(&self) -> PercentileStats {
         let samples = self.counts.iter().sum();
         let at = |per_mille| self.percentile(samples, per_mille);
@@ -66,7 +68,7 @@ impl<T> Histogram<T> {
 
 /// Percentiles of a [`Histogram`]; `p0_1` is the 0.1th.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,
@@ -85,13 +87,13 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Named histograms, a line each.
+/// A list of named histograms, displayed one per line.
 #[derive(Clone, Debug)]
 pub struct AsciiChart(Vec<(String, Histogram)>);
 
 impl AsciiChart {
-    /// No lines yet.
-    #[expect(clippy::new_without_default, reason = "openraft does not ask for it")]
+    /// Creates an empty chart.
+    #[expect(clippy::new_without_default, reason = "openraft does not need it")]
     pub fn new() -> Self {
         AsciiChart(Vec::new())
     }
@@ -124,7 +126,8 @@ mod tests {
         assert_eq!((stats.samples, stats.p1, stats.p50, stats.p99, stats.p99_9), (100, 0, 7, 7, u64::MAX));
     }
 
-    /// The lock file tells whether openraft still asks for the crates that stand in for others, and whether it gets them.
+    /// Checks in the lock file that openraft still depends on each patched crate and gets the
+    /// patched version.
     #[test]
     fn openraft_uses_the_crates_that_stand_in_for_others() {
         let lock = include_str!("../../../Cargo.lock");
@@ -136,7 +139,7 @@ mod tests {
         };
         for name in ["base2histogram", "display-more"] {
             assert!(package("openraft").contains(&format!("\"{name}\"")), "openraft needs no {name}: remove the crate");
-            assert!(!package(name).contains("source = "), "openraft gets the original {name}: mend the patch");
+            assert!(!package(name).contains("source = "), "openraft gets the original {name}: fix the patch");
         }
     }
 }

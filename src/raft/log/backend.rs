@@ -1,4 +1,4 @@
-//! What the log needs of a store underneath, and the one in memory.
+//! The storage traits behind the Raft log, and their in-memory implementation.
 
 use super::committed::CommitFinder;
 use super::sizes::Sizes;
@@ -15,19 +15,19 @@ use std::time::{Duration, SystemTime};
 /// A change of the stored log. Changes are made in order.
 #[derive(Debug)]
 pub(crate) enum Change {
-    /// Consecutive entries behind the last one.
+    /// Appends consecutive entries.
     Append(Vec<Entry>),
-    /// The vote.
+    /// Stores the vote.
     Vote(Vote),
     /// The cluster ID and the admission.
     Identity(Identity),
-    /// Only entries up to this one stay; `None` keeps none.
+    /// Removes the entries after this one, or all entries if `None`.
     TruncateAfter(Option<LogId>),
     /// Entries up to this one are no longer needed.
     Purge(LogId),
 }
 
-/// What a store held when it was opened.
+/// The contents of a log store at startup.
 #[derive(Debug, Default)]
 pub(crate) struct Recovered {
     /// The vote.
@@ -42,34 +42,37 @@ pub(crate) struct Recovered {
     pub purged: Option<LogId>,
     /// Last entry, or the last purged one.
     pub last: Option<LogId>,
-    /// The newest entries, in order, to start the cache with.
+    /// The newest entries, in order, to prefill the cache.
     pub tail: Vec<Entry>,
     /// Sizes of all entries.
     pub sizes: Sizes,
 }
 
-/// Keeps the log. Used by one thread only; [`LogSource`] is for the others.
+/// Durable storage for the log. Only the writer thread uses it; other threads read through
+/// [`LogSource`].
 pub(crate) trait LogBackend: Send + 'static {
-    /// Makes the changes; they survive a power cut when it returns. After an error it may be called again with the same
+    /// Applies the changes and makes them durable. After an error it may be retried with the same
     /// changes.
     fn commit(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<()>;
 
-    /// Does a little of the work that purging left over; true while there is more.
+    /// Deletes a batch of purged entries. Returns whether more remain.
     fn tidy(&mut self) -> io::Result<bool> {
         Ok(false)
     }
 
-    /// Makes a vote durable without taking any space; false where that cannot be done. The next commit brings it to its place.
+    /// Makes a vote durable without allocating disk space, or returns `false` if that is not
+    /// possible. The next commit moves it to its regular location.
     fn keep_vote(&mut self, _vote: &Vote) -> io::Result<bool> {
         Ok(false)
     }
 
-    /// Gives the space back that purged entries took; `left` bytes of entries are still needed.
+    /// Reclaims the disk space of purged entries. `left` is the size in bytes of the remaining
+    /// entries.
     fn shrink(&mut self, _left: u64) -> io::Result<()> {
         Ok(())
     }
 
-    /// Free bytes where it is.
+    /// Returns the free disk space in bytes.
     fn free(&self) -> u64 {
         u64::MAX
     }
@@ -79,10 +82,10 @@ pub(crate) trait LogBackend: Send + 'static {
         None
     }
 
-    /// For reading from other threads.
+    /// Returns a reader for other threads.
     fn source(&self) -> Arc<dyn LogSource>;
 
-    /// Where it is, for messages.
+    /// Returns the storage path, for log and error messages.
     fn path(&self) -> PathBuf {
         PathBuf::new()
     }
@@ -90,7 +93,7 @@ pub(crate) trait LogBackend: Send + 'static {
 
 /// Reads stored entries.
 pub(crate) trait LogSource: Send + Sync + 'static {
-    /// Entries `from..to` in order; they are known to be stored.
+    /// Reads the entries `from..to`, which must be stored.
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<Entry>>;
 
     /// Stores the commit index so that it survives the process, without waiting for the disk.

@@ -1,12 +1,14 @@
-//! The log on disk, in one sled database under `raft/log`.
+//! The on-disk Raft log: a sled database under `raft/log`, with a write-ahead [`Journal`] in front.
 //!
-//! Why the odd settings: `flush` of sled 0.34 waits for its writes but neither empties the disk's cache nor writes file
-//! metadata, so every commit ends with an `fdatasync` of our own on a second descriptor of the same file. Values above a
-//! quarter of a segment would go to files of their own that are not synced at all; records are cut so that a whole leaf of
-//! them stays below. The periodic flusher is off: it would only add flushes that nobody waits for.
+//! New entries are written only to the journal. A checkpoint moves them to the database in a few
+//! large records, on a background thread when the journal is nearly full, and before any other
+//! kind of change.
 //!
-//! New entries are in the [`Journal`] alone. The database gets them in few large records: from another thread when the journal runs short, and before
-//! anything else is changed.
+//! The sled settings work around its durability gaps. In sled 0.34, `flush` waits for its writes
+//! but neither flushes the disk's cache nor writes file metadata, so every database commit ends
+//! with an `fdatasync` on a second descriptor of the same file. Values larger than a quarter of a
+//! segment would go to blob files that are never synced, so records are split such that a whole
+//! leaf stays below that size. The periodic flusher is disabled because no write depends on it.
 
 #![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
 
@@ -36,24 +38,27 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tribune_telemetry::metrics::Sample;
 
-/// Time until a group of changes is on the disk.
+/// Time to make a batch of changes durable.
 static WRITE: Sample = Sample::new("raft.log.write");
 
-/// A leaf holds up to 17 records before it splits; a quarter of this must exceed that.
+/// sled's segment size. A leaf holds up to 17 records before it splits, and must fit in a quarter
+/// of a segment.
 const SEGMENT: usize = 1 << 20;
 const _: () = assert!(17 * (record::BODY_MAX + 128) < SEGMENT / 4 - 64);
-/// Memory that sled may use for pages.
+/// Size of sled's page cache in bytes.
 const CACHE: u64 = 8 << 20;
-/// Bytes of new entries that are flushed at once if there are more: they would be written twice, and there is little to gain.
+/// Appends larger than this bypass the journal, because writing them twice would gain little.
 const LARGE: usize = 128 << 10;
-/// Records that one round of purging removes, so that commits do not wait long behind it.
+/// Maximum number of records removed per purge step, so that commits are not delayed for long.
 const PURGE_ROUND: usize = 64;
 /// Bytes of records after which the database is synced, even in the middle of a change.
 ///
-/// sled takes what it has written for durable. Its recovery checks only the last two segments for holes, and it reuses the
-/// segments of pages that it has moved. So less than one segment may be unsynced, and sled writes each byte about four times.
+/// sled assumes that its writes are durable. Its recovery checks only the last two segments for
+/// holes, and it reuses the segments of pages that it has moved. So less than one segment may be
+/// unsynced, and sled writes each byte about four times.
 const MAX_UNSYNCED_BYTES: usize = SEGMENT / 5;
-/// With so many bytes free, the file system is asked again after this time and not before each write.
+/// If at least this many bytes are free, the result is cached for [`FREE_SPACE_CACHE_TTL`] instead
+/// of being checked before each write.
 const PLENTY: u64 = 4 << 30;
 const PLENTY_FOR: Duration = Duration::from_millis(100);
 
@@ -61,11 +66,11 @@ pub(super) const VOTE: &[u8] = b"m/vote";
 pub(super) const IDENTITY: &[u8] = b"m/identity";
 pub(super) const PURGED: &[u8] = b"m/purged";
 
-/// The database, replaced when it had to be opened again.
+/// State shared with readers. The database handle is replaced when it is reopened.
 pub(super) struct Shared {
     pub(super) dir: PathBuf,
     pub(super) db: RwLock<Option<sled::Db>>,
-    /// Entries behind those of the database, as the journal has them.
+    /// The entries that are in the journal but not yet in the database.
     young: RwLock<Young>,
     committed: CommitFile,
 }
@@ -73,7 +78,7 @@ pub(super) struct Shared {
 #[derive(Clone, Default)]
 struct Young {
     entries: Vec<Entry>,
-    /// Commit position when the last of them was written.
+    /// The commit index when the last entry was written.
     committed: Option<LogId>,
 }
 
@@ -83,16 +88,16 @@ pub(crate) struct DiskLog {
     /// Second descriptor of sled's file, for `fdatasync`.
     pub(super) file: File,
     pub(super) mark: Mark,
-    /// None where there was no room for it.
+    /// `None` if there was no disk space to create it.
     pub(super) journal: Option<Journal>,
-    /// Brings the first of the young entries to the database, and says how many.
+    /// The background checkpoint, which returns how many journal entries it wrote to the database.
     pub(super) mover: Option<JoinHandle<io::Result<usize>>>,
     pub(super) reserve: Reserve,
-    /// Records below this index wait for their removal.
+    /// Records below this index are purged but not yet deleted.
     pub(super) purge_below: u64,
     /// An earlier commit failed; the database must be opened again.
     pub(super) failed: bool,
-    /// When [`PLENTY`] was last found free.
+    /// When [`AMPLE_FREE_BYTES`] were last found free.
     plenty: Cell<Option<Instant>>,
 }
 
@@ -103,8 +108,8 @@ pub(super) fn sled_error(error: sled::Error) -> io::Error {
     }
 }
 
-/// How long a taken lock is asked for again: a child that was just forked keeps a copy of every descriptor until it
-/// executes its program, so a lock may outlive its owner for an instant.
+/// How long to retry if the database is locked. A freshly forked child holds a copy of every
+/// descriptor until it calls `exec`, so a lock can briefly outlive its owner.
 const LOCK_PATIENCE: Duration = Duration::from_millis(500);
 
 pub(super) fn open_db(dir: &Path) -> Result<sled::Db, RaftError> {
@@ -120,7 +125,8 @@ pub(super) fn open_db(dir: &Path) -> Result<sled::Db, RaftError> {
     }
 }
 
-/// Removes what sled was writing when its process ended, and takes for damage at the next start; true if there was any.
+/// Removes sled's temporary files left by a crash, which it would report as corruption. Returns
+/// whether there were any.
 fn remove_unfinished(dir: &Path) -> bool {
     let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let unfinished = files.filter(|path| path.extension().is_some_and(|end| end == "generating"));
@@ -153,7 +159,8 @@ fn create_db(dir: &Path) -> io::Result<()> {
     lock.unlock()
 }
 
-/// How late the threads of sled may wake by the clock, nanoseconds. All seven would do so each second only to sleep again; work wakes them at once.
+/// Timer slack for sled's threads in nanoseconds. Without it, all seven wake up every second only
+/// to sleep again. Work still wakes them immediately.
 const SLED_SLACK: u64 = 60_000_000_000;
 
 fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
@@ -164,10 +171,11 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
         .flush_every_ms(None)
         .use_compression(false)
         .mode(sled::Mode::HighThroughput);
-    // its threads begin when it first reads or writes, and inherit the slack; 0 is what this one had
+    // sled spawns its threads on first I/O, and they inherit the slack. Setting 0 restores this
+    // thread's default.
     let open = || config.open().and_then(|db| if db.was_recovered() { Ok(db) } else { db.flush().map(|_| db) });
     let _ = set_timerslack(SLED_SLACK);
-    // sled asserts on what it reads: a damaged file must end in a message, not in a panic
+    // sled asserts on what it reads, but a corrupt file must produce an error instead of a panic.
     let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open));
     let _ = set_timerslack(0);
     match opened {
@@ -177,11 +185,11 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, RaftError> {
         }
         Ok(Err(sled::Error::Io(error))) => Err(RaftError::access(dir, error)),
         Ok(Err(error)) => Err(RaftError::corrupt(&dir.join("db"), error.to_string())),
-        Err(_) => Err(RaftError::corrupt(&dir.join("db"), "the database under the log cannot be read")),
+        Err(_) => Err(RaftError::corrupt(&dir.join("db"), "the log database cannot be read")),
     }
 }
 
-/// Sled makes its files for everybody whom the umask allows.
+/// Removes group and other permissions from sled's files, which it creates according to the umask.
 fn keep_to_owner(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -193,7 +201,7 @@ fn keep_to_owner(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates `dir` and its parents, for the owner alone, and makes their names durable.
+/// Creates `dir` and its parents with mode 0700, and makes their directory entries durable.
 pub(crate) fn create_dir(dir: &Path) -> Result<(), RaftError> {
     if dir.is_dir() {
         // A process that was killed may have left the directory, or a rename in it, unsynced.
@@ -209,8 +217,8 @@ pub(crate) fn create_dir(dir: &Path) -> Result<(), RaftError> {
 }
 
 impl DiskLog {
-    /// Opens or creates the log in `dir` and verifies every record of it. The newest entries up to `cache` bytes are handed
-    /// out.
+    /// Opens or creates the log in `dir` and verifies every record. Also returns the newest
+    /// entries, up to `cache` bytes.
     pub fn open(dir: &Path, cache: usize) -> Result<(DiskLog, Recovered), RaftError> {
         rebuild::settle(dir).map_err(|error| RaftError::access(dir, error))?;
         create_dir(dir)?;
@@ -218,7 +226,7 @@ impl DiskLog {
         let reserve = Reserve::of(dir);
         let newest = newest(dir);
         let db = match open_db(dir) {
-            // sled writes a little when it opens, and others may have taken the last byte
+            // sled writes a little when it opens, which fails if the disk is completely full.
             Err(_) if free_space(dir).is_some_and(|free| free < super::writer::RESERVE) && reserve.release() => {
                 open_db(dir)?
             }
@@ -230,7 +238,7 @@ impl DiskLog {
         sync::all(&file).map_err(|error| RaftError::access(&path, error))?;
         let mut mark = Mark::open(&dir.join("end"))?;
         if mark.was_blank && db.contains_key(VOTE).map_err(|error| RaftError::corrupt(&path, error.to_string()))? {
-            let reason = "it is missing or empty, and without it nobody knows whether the last writes are there";
+            let reason = "it is missing or empty, and without it the loss of acknowledged writes cannot be detected";
             return Err(RaftError::corrupt(&dir.join("end"), reason));
         }
         let journal = open_journal(dir, &db).map_err(|error| match error.kind() {
@@ -255,16 +263,18 @@ impl DiskLog {
             failed: false,
             plenty: Cell::new(None),
         };
-        // what a crash has cut short may not be continued by writes to come
+        // Empty the journal, so that new writes are not appended after one that a crash left
+        // incomplete.
         if let Err(error) = log.settle() {
             log.keeps_journal(&error);
         }
         Ok((log, recovered))
     }
 
-    /// Sled stays unusable after a failed write; opening it again keeps what had been written.
+    /// Reopens the database, because sled stays unusable after a failed write. Written data is
+    /// preserved.
     fn reopen(&mut self) -> io::Result<()> {
-        // however far it came, the journal has everything
+        // The result does not matter, because the journal still has all entries.
         let _ = self.moved();
         let mut db = self.shared.db.write();
         drop(db.take());
@@ -282,11 +292,13 @@ impl DiskLog {
         Ok(())
     }
 
-    /// Empties the journal before it is full. Most of that is done by another thread, so that no write waits for thousands of earlier ones.
+    /// Starts or finishes a background checkpoint before the journal is full, so that no write
+    /// waits for thousands of earlier ones.
     fn settle_in_time(&mut self) -> io::Result<()> {
         match &self.mover {
             Some(mover) if mover.is_finished() => self.settle()?,
-            // without a thread or a file for it, that is done when the journal is full
+            // If the thread cannot be started, the checkpoint runs synchronously when the journal
+            // is full.
             None if self.journal.as_ref().is_some_and(Journal::runs_short) => self.mover = self.start_mover().ok(),
             _ => {}
         }
@@ -302,13 +314,13 @@ impl DiskLog {
         })
     }
 
-    /// Waits for that thread; how many of the young entries the database has.
+    /// Waits for the background checkpoint and returns how many journal entries it wrote.
     fn moved(&mut self) -> io::Result<usize> {
         let Some(mover) = self.mover.take() else { return Ok(0) };
-        mover.join().unwrap_or_else(|_| Err(io::Error::other("the database under the log has failed")))
+        mover.join().unwrap_or_else(|_| Err(io::Error::other("the log database checkpoint panicked")))
     }
 
-    /// Makes durable in the database what only the journal keeps.
+    /// Writes the journal's entries to the database, syncs it and clears the journal.
     pub(super) fn settle(&mut self) -> io::Result<()> {
         if self.journal.as_ref().is_none_or(Journal::is_empty) {
             return Ok(());
@@ -324,12 +336,13 @@ impl DiskLog {
         self.journal.as_mut().map_or(Ok(()), Journal::clear)
     }
 
-    /// Says why the journal stays as it is. Nothing is lost: the next start brings it to the database.
+    /// Logs a failed checkpoint. No data is lost, because the next start replays the journal.
     fn keeps_journal(&self, error: &io::Error) {
-        tracing::debug!(target: "agent.server.raft", %error, "the journal of the raft log stays as it is");
+        tracing::debug!(target: "agent.server.raft", %error, "failed to checkpoint the raft log journal");
     }
 
-    /// Makes new entries durable in the journal; false for what has to be flushed at once, behind all that came before.
+    /// Appends new entries durably to the journal. Returns `false` if the changes must go directly
+    /// to the database, after a checkpoint.
     fn journaled(&mut self, changes: &[Change], committed: Option<LogId>) -> io::Result<bool> {
         let mut new: Vec<Entry> = Vec::new();
         for change in changes {
@@ -414,7 +427,7 @@ impl DiskLog {
 }
 
 impl Drop for DiskLog {
-    /// Closes the database although readers may still hold on to it: the directory is free from here on.
+    /// Closes the database and releases its lock, even if readers still exist.
     fn drop(&mut self) {
         if !self.failed
             && let Err(error) = self.settle()
@@ -459,7 +472,8 @@ impl LogBackend for DiskLog {
             .take(PURGE_ROUND + 1)
             .collect::<Result<_, _>>()
             .map_err(sled_error)?;
-        // the last record may reach past the purged entries: it goes when the next one starts at or before them
+        // The last record may extend past the purged entries. Remove it only if the next record
+        // starts right after them.
         let next = db.range(below..record::key(u64::MAX, u32::MAX)).next().transpose().map_err(sled_error)?;
         let next_is_adjacent =
             next.and_then(|(key, _)| record::parse_key(&key)).is_some_and(|(first, _)| first == self.purge_below);
@@ -478,7 +492,7 @@ impl LogBackend for DiskLog {
 
     fn keep_vote(&mut self, vote: &Vote) -> io::Result<bool> {
         match self.mark.keep_vote(vote) {
-            // a file system that copies what it writes
+            // A copy-on-write file system needs free space even to overwrite.
             Err(error) if is_full(&error) => Ok(false),
             kept => kept.map(|()| true),
         }
@@ -512,7 +526,8 @@ impl LogBackend for DiskLog {
     }
 }
 
-/// The file with the newest entries of the log in `dir`: the journal, unless it has been cleared. None is there where it is missing.
+/// Returns the file that should hold the newest entries: the journal, unless it was cleared. A
+/// missing journal does not count as cleared.
 fn newest(dir: &Path) -> PathBuf {
     let journal = dir.join("journal");
     let is_clear = Journal::is_clear(&journal).unwrap_or(false);
@@ -564,13 +579,15 @@ impl<'a> DbWrites<'a> {
     }
 }
 
-/// The journal in `dir`, whose records go to the database. Without room for one the log does without.
+/// Opens the journal in `dir` and replays its records into the database. Returns `None` if there is
+/// no space for a journal.
 pub(super) fn open_journal(dir: &Path, db: &sled::Db) -> io::Result<Option<Journal>> {
     match Journal::open(&dir.join("journal")) {
         Ok((journal, records)) => {
             let file = File::options().write(true).open(dir.join("db"))?;
             let mut writes = DbWrites::new(db, &file);
-            // the database has them already, cut in another way, if the process ended before the journal was cleared
+            // After a crash between a checkpoint and clearing the journal, the database has these
+            // entries with different record boundaries.
             if let Some((first, _)) = records.first() {
                 remove_from(&mut writes, *first)?;
             }
@@ -579,27 +596,27 @@ pub(super) fn open_journal(dir: &Path, db: &sled::Db) -> io::Result<Option<Journ
         }
         Err(error) if is_full(&error) => {
             let path = dir.display();
-            tracing::warn!(target: "agent.server.raft", %path, "no space for the journal of the raft log: writes take longer");
+            tracing::warn!(target: "agent.server.raft", %path, "no disk space for the raft log journal; writes will be slower");
             Ok(None)
         }
         Err(error) => Err(error),
     }
 }
 
-/// Position of the first part of the last record among `keys`.
+/// Returns the position of the first part of the last record in `keys`.
 fn last_record(keys: &[sled::IVec]) -> usize {
     let first = |key: &sled::IVec| record::parse_key(key).map(|(first, _)| first);
     let last = keys.last().and_then(first);
     keys.iter().position(|key| first(key) == last).unwrap_or(0)
 }
 
-/// Bytes that an unprivileged writer may still use in the file system of `dir`.
+/// Returns the bytes available to an unprivileged user in the file system of `dir`.
 pub(crate) fn free_space(dir: &Path) -> Option<u64> {
     let stat = nix::sys::statvfs::statvfs(dir).ok()?;
     Some(stat.blocks_available() as u64 * stat.fragment_size() as u64)
 }
 
-/// Key range of all records.
+/// Returns the key range of all records.
 pub(super) fn records() -> Range<[u8; 13]> {
     record::key(0, 0)..record::key(u64::MAX, u32::MAX)
 }
@@ -611,12 +628,12 @@ fn damaged(dir: &Path, first: u64, damage: Damage) -> io::Error {
 
 fn describe(first: u64, damage: Damage) -> String {
     match damage {
-        Damage::Incomplete => format!("the record of raft entry {first} is cut short"),
+        Damage::Incomplete => format!("the record of raft entry {first} is truncated"),
         Damage::Corrupt(what) => format!("the record of raft entry {first} cannot be used: {what}"),
     }
 }
 
-/// A record put together from its parts.
+/// A record reassembled from its parts.
 struct Whole {
     first: u64,
     parts: u32,
@@ -624,7 +641,7 @@ struct Whole {
     entries: Vec<Entry>,
 }
 
-/// A record of which more parts are to come.
+/// A record whose remaining parts have not been read yet.
 struct Parts {
     first: u64,
     count: u32,
@@ -633,7 +650,7 @@ struct Parts {
     body: BytesMut,
 }
 
-/// Walks the records of `range` in order.
+/// Calls `visit` for each record in `range`, in order, until it returns `false`.
 fn walk(
     db: &sled::Db,
     range: Range<[u8; 13]>,
@@ -692,7 +709,8 @@ fn walk(
     }
 }
 
-/// Verifies everything and finds where the log begins and ends. `newest` is the file where its end should be.
+/// Verifies all records and finds the start and end of the log. `newest` is the file that should
+/// hold the end.
 fn recover(
     db: &sled::Db,
     [path, newest]: [&Path; 2],
@@ -722,7 +740,7 @@ fn recover(
     let mut broken: Option<(u64, Damage)> = None;
     walk(db, records(), |first, whole| {
         if let Some((bad, damage)) = broken {
-            // something follows it, so it was written and synced before
+            // A later record exists, so the bad one had been synced and is not a torn write.
             return Err(RaftError::corrupt(path, describe(bad, damage)).into());
         }
         let whole = match whole {
@@ -767,12 +785,13 @@ fn recover(
     commits.add_commit(latest);
     (found.committed, found.committed_at) = (commits.last_committed(), committed_at);
     if mark.vote.is_some_and(|vote| found.vote.is_none_or(|found| found.leader_id.term < vote.leader_id.term)) {
-        return Err(RaftError::corrupt(path, "it holds an older vote than this server gave"));
+        return Err(RaftError::corrupt(path, "it holds an older vote than the last one this server cast"));
     }
     Ok(found)
 }
 
-/// The last record may be one whose write was cut off: it was never acknowledged and goes. Anything else is damage.
+/// Drops the last record if it is a torn write that was never acknowledged. Anything else is
+/// reported as corruption.
 fn drop_torn_end(
     db: &sled::Db,
     [path, newest]: [&Path; 2],
@@ -789,7 +808,7 @@ fn drop_torn_end(
             target: "agent.server.raft",
             path = %path.display(),
             index = first,
-            "the last record of the raft log was not written to its end and never acknowledged: it is dropped",
+            "dropping an incomplete, unacknowledged record at the end of the raft log",
         );
         for key in db.range(record::key(first, 0)..records().end).keys() {
             let key = key.map_err(|error| RaftError::corrupt(path, error.to_string()))?;
@@ -812,7 +831,7 @@ fn remove_from(writes: &mut DbWrites<'_>, first: record::Key) -> io::Result<()> 
     doomed.iter().rev().try_for_each(|key| writes.remove(key))
 }
 
-/// Removes every entry behind `last`.
+/// Removes all entries after `last`.
 fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed: Option<LogId>) -> io::Result<()> {
     let db = writes.db;
     remove_from(writes, record::key(last.map_or(0, |last| last + 1), 0))?;
@@ -834,7 +853,7 @@ fn truncate(writes: &mut DbWrites<'_>, dir: &Path, last: Option<u64>, committed:
     })
 }
 
-/// First index of the record that holds `index`.
+/// Returns the first index of the record that holds `index`.
 pub(super) fn record_of(db: &sled::Db, index: u64) -> io::Result<Option<u64>> {
     let found =
         db.range(record::key(0, 0)..=record::key(index, u32::MAX)).next_back().transpose().map_err(sled_error)?;
@@ -852,7 +871,8 @@ impl LogSource for Shared {
             return Ok(entries);
         }
         let is_asked = |entry: &Entry| (from..to).contains(&entry.log_id.index);
-        // taken first: what leaves them meanwhile is in the database
+        // Read the journal tail first. Entries that are checkpointed in the meantime are then found
+        // in the database.
         let young: Vec<Entry> = self.young.read().entries.iter().filter(|entry| is_asked(entry)).cloned().collect();
         let stored = young.first().map_or(to, |entry| entry.log_id.index);
         if from < stored {
@@ -866,7 +886,7 @@ impl LogSource for Shared {
         }
         entries.extend(young);
         if entries.len() as u64 != to - from {
-            let reason = format!("raft entries {from} to {} are not all there", to - 1);
+            let reason = format!("some of the raft entries {from} to {} are missing", to - 1);
             return Err(RaftError::corrupt(&self.dir.join("db"), reason).into());
         }
         Ok(entries)

@@ -1,13 +1,17 @@
-//! New records in a file of fixed size, for as long as the database has not flushed them.
+//! The write-ahead journal: a preallocated file that holds new records until the next checkpoint.
 //!
-//! A write is acknowledged when it is here: one write where space is already taken, and one `fdatasync` that has nothing to change but content.
-//! A flush of sled wakes each of its seven threads, and grows a file, which the file system has to note besides: it does that once for thousands.
+//! A write is acknowledged once it is here, which takes one write to allocated space and one
+//! `fdatasync` without metadata changes. A sled flush wakes all seven of its threads and grows a
+//! file, which needs a file system metadata update, so it is done once for thousands of writes.
 //!
-//! Layout: slots without gaps, each with the number of its write u64, key (13), length u32 and the record with its checksum (`record.rs`). Numbers
-//! begin anywhere when the journal has been cleared, and go up by one with each write. The first slot that has another number, or is not whole, is
-//! behind the end: it belongs to a write that was never finished. If a later write is there, it is damage.
+//! Layout: contiguous slots, each with a sequence number (u64), key (13 bytes), length (u32) and
+//! checksummed record (`record.rs`). Sequence numbers restart at a random value when the journal is
+//! cleared, and increase by one with each write. The first slot that is incomplete or has an
+//! unexpected number marks the end, and belongs to a torn write. If a later write follows it, the
+//! journal is corrupt.
 //!
-//! Whole blocks are written, past the page cache where the file system allows it: that is half of the work, and the disk is asked sooner.
+//! Writes are whole blocks and use `O_DIRECT` where the file system supports it, which halves the
+//! work and reaches the disk sooner.
 
 #![allow(clippy::disallowed_methods, reason = "the store on disk is not simulated")]
 
@@ -21,9 +25,9 @@ use std::path::Path;
 
 /// Size of the file in bytes.
 const SIZE: usize = 2 << 20;
-/// What writes past the page cache have to begin and end at, in the file and in memory, bytes.
+/// Alignment in bytes of file offsets and buffers for direct I/O.
 const BLOCK: usize = 4096;
-/// Bytes of a slot before its record.
+/// Size of a slot's header in bytes.
 const HEAD: usize = 8 + 13 + 4;
 
 /// A record with its key.
@@ -32,37 +36,38 @@ pub(super) type Stored = (Key, Vec<u8>);
 /// The journal of an opened log.
 pub(super) struct Journal {
     file: File,
-    /// Number of the next write; never 0.
+    /// Sequence number of the next write. Never 0.
     next: u64,
     end: usize,
-    /// What is before the end in its block: it is written again with what follows.
+    /// The used part of the last block, which is rewritten with the next write.
     begun: Vec<u8>,
 }
 
 impl Journal {
-    /// Whether there is nothing in the journal of a closed log.
+    /// Returns whether the journal of a closed log is empty.
     ///
     /// # Errors
-    /// Those of the system; there is no journal.
+    /// Returns an error if the journal is missing or cannot be read.
     pub fn is_clear(path: &Path) -> io::Result<bool> {
         let mut first = [0; 8];
         File::open(path)?.read_exact_at(&mut first, 0)?;
         Ok(number(&first) == 0)
     }
 
-    /// Opens the journal, with what is in it, or makes one, which takes its space.
+    /// Opens the journal and returns its records, or creates and preallocates it.
     ///
     /// # Errors
-    /// Those of the system; no space.
+    /// Returns an error if I/O fails, the disk is full or the journal is corrupt.
     pub fn open(path: &Path) -> io::Result<(Journal, Vec<Stored>)> {
         let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
         if file.metadata()?.len() < SIZE as u64 {
-            // written and not only reserved: the first write to a reserved place would have to be noted by the file system
+            // Write zeros instead of using `fallocate`: the first write to an unwritten extent
+            // would need a metadata update.
             io::copy(&mut io::repeat(0).take(SIZE as u64), &mut &file)?;
         }
         // A process that was killed may have left its last write unsynced, and what is read now counts as durable.
         sync::all(&file)?;
-        // a log that was closed has nothing here, and its server shall not begin with the memory for that
+        // After a clean shutdown the journal is empty, so avoid allocating a buffer for it.
         let mut content = vec![0; if Journal::is_clear(path)? { 0 } else { SIZE }];
         file.read_exact_at(&mut content, 0)?;
         let (first, mut end, mut records) = (number(&content), 0, Vec::new());
@@ -87,7 +92,7 @@ impl Journal {
                 && range.into_iter().any(|at| is_later(&content[at..]))
         };
         if first != 0 && (end..SIZE - HEAD).step_by(BLOCK).any(has_later) {
-            let reason = format!("it cannot be read at byte {end}, but what was written after that can");
+            let reason = format!("the record at byte {end} is invalid, but valid records follow it");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         let next = if records.is_empty() { some_number() } else { next };
@@ -95,10 +100,10 @@ impl Journal {
         Ok((Journal { file: uncached(path).unwrap_or(file), next, end, begun }, records))
     }
 
-    /// Adds records and makes them durable; false when they only fit after the journal has been cleared.
+    /// Appends records and makes them durable. Returns `false` if they do not fit.
     ///
     /// # Errors
-    /// Those of the system; then nothing was added.
+    /// Returns an error if I/O fails, in which case nothing was added.
     pub fn add(&mut self, records: &[Stored]) -> io::Result<bool> {
         let length: usize = records.iter().map(|(_, value)| HEAD + value.len()).sum();
         if self.end + length > SIZE {
@@ -129,20 +134,21 @@ impl Journal {
         sync::data(&self.file)
     }
 
-    /// Whether no more room is left than may be needed while its records are brought elsewhere.
+    /// Returns whether the journal is three quarters full. The rest absorbs writes during the
+    /// checkpoint.
     pub fn runs_short(&self) -> bool {
         self.end >= SIZE / 4 * 3
     }
 
-    /// Whether there is nothing in it.
+    /// Returns whether the journal has no records.
     pub fn is_empty(&self) -> bool {
         self.end == 0
     }
 
-    /// Forgets all records: they are elsewhere, durably.
+    /// Discards all records, which must already be durable in the database.
     ///
     /// # Errors
-    /// Those of the system; then they are still there.
+    /// Returns an error if I/O fails, in which case the records remain.
     pub fn clear(&mut self) -> io::Result<()> {
         // Only the first number changes. A disk writes sectors atomically but not blocks, and a block of zeros that was torn
         // would leave the start of the journal valid and corrupt the rest.
@@ -155,7 +161,7 @@ impl Journal {
     }
 }
 
-/// Memory of whole blocks that begins where one may.
+/// A block-aligned buffer for direct I/O.
 struct Blocks {
     memory: Vec<u8>,
     start: usize,
@@ -167,7 +173,8 @@ impl Blocks {
     }
 }
 
-/// Blocks that `fill` adds so many bytes to, and zeros behind them.
+/// Returns an aligned buffer in which `fill` has written `length` bytes, zero-padded to whole
+/// blocks.
 fn blocks(length: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Blocks {
     let length = length.next_multiple_of(BLOCK);
     let mut memory: Vec<u8> = Vec::with_capacity(length + BLOCK);
@@ -178,10 +185,10 @@ fn blocks(length: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Blocks {
     Blocks { memory, start }
 }
 
-/// The file for writing past the page cache; an error where the file system cannot do that.
+/// Opens the file with `O_DIRECT`, or fails if the file system does not support it.
 fn uncached(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).write(true).custom_flags(O_DIRECT).open(path)?;
-    // some only say so when it is tried
+    // Some file systems only report that on the first read or write.
     first_block(&file)?;
     Ok(file)
 }
@@ -192,7 +199,8 @@ fn first_block(file: &File) -> io::Result<Blocks> {
     Ok(first)
 }
 
-/// A number near which there is no slot in the file: there are so many that none comes twice.
+/// Returns a random starting sequence number. The range is so large that stale slots will not
+/// match.
 fn some_number() -> u64 {
     (rand::random::<u64>() >> 1).max(1)
 }
@@ -201,7 +209,7 @@ fn number(slot: &[u8]) -> u64 {
     slot.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-/// The number of the first slot, its record, and its length.
+/// Parses the first slot and returns its sequence number, record and length.
 fn read(slots: &[u8]) -> Option<(u64, Stored, usize)> {
     let (head, rest) = slots.split_at_checked(HEAD)?;
     let key: Key = head[8..21].try_into().ok()?;
@@ -242,7 +250,7 @@ mod tests {
         assert_eq!(found(&path), [records(0), records(2), records(4)].concat());
         journal.clear().unwrap();
         assert!(found(&path).is_empty());
-        // what lies behind the new end is whole, and of before
+        // The slots after the new end are valid but stale.
         assert!(journal.add(&records(6)).unwrap());
         assert_eq!(found(&path), records(6));
         let mut again = opened(&path);
@@ -250,14 +258,15 @@ mod tests {
             assert!(again.add(&records(first)).unwrap());
         }
         let whole = std::fs::read(&path).unwrap();
-        // the number of the last write may look like that of another
+        // Skip the last write's sequence number: with a flipped bit it can look like another
+        // write's.
         for byte in (8..3 * length).filter(|byte| byte / length < 2 || byte % length >= 8) {
             let mut bad = whole.clone();
             bad[byte] ^= 1;
             std::fs::write(&path, bad).unwrap();
             let left = Journal::open(&path).map(|(_, left)| left).map_err(|error| error.kind());
             let expected = match byte / length {
-                // it may never have been finished
+                // This could be a torn write.
                 2 => Ok([records(6), records(8)].concat()),
                 _ => Err(io::ErrorKind::InvalidData),
             };

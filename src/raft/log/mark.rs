@@ -1,14 +1,15 @@
-//! How far the log was acknowledged, kept beside the database.
+//! The high-water mark: the last acknowledged entry and vote, stored in the file `end` next to the
+//! database.
 //!
-//! Sled takes the first unreadable message of its file for the end of what was written: damage in the middle would silently
-//! shorten the log and could bring back an older vote. This mark is written after every sync, without a sync of its own, so
-//! it never says more than what is durable; a log that ends before it was damaged. It is lowered, and synced, before a
-//! truncation.
+//! sled treats the first unreadable message in its file as the end of the data, so corruption in
+//! the middle would silently shorten the log and could bring back an older vote. The mark is
+//! written after every sync but is not synced itself, so it never claims more than is durable. A
+//! log that ends before the mark is corrupt. The mark is lowered and synced before a truncation.
 //!
-//! A vote that finds no room in the database is written here alone, and synced: that takes no space.
+//! If the disk is full, a vote is stored only here and synced, which needs no new space.
 //!
-//! Layout, 64 bytes: version 1, flag and log id (17), flag (0 none, 1 in the database too, 2 here alone) and vote (27), zeros,
-//! CRC-32 of the first 60.
+//! Layout, 64 bytes: version 1, flag and log ID (17), flag (0 none, 1 also in the database, 2 only
+//! here) and vote (27), zeros, CRC-32 of the first 60.
 
 use super::sync;
 use crate::RaftError;
@@ -29,7 +30,7 @@ pub(super) struct Mark {
     file: File,
     pub last: Option<LogId>,
     pub vote: Option<Vote>,
-    /// The vote is not in the database yet.
+    /// Whether the vote is stored only here and not yet in the database.
     pub alone: bool,
     /// The file was missing, empty or all zeros when it was opened.
     pub was_blank: bool,
@@ -49,7 +50,7 @@ impl Mark {
             .map_err(access)?;
         let mut bytes = Vec::with_capacity(LEN);
         file.by_ref().take(LEN as u64).read_to_end(&mut bytes).map_err(access)?;
-        // a crash during the first write can leave zeros
+        // A crash during the first write can leave zeros.
         let was_blank = bytes.iter().all(|byte| *byte == 0);
         let content = if was_blank { Some((None, None, false)) } else { bytes.first_chunk().and_then(decode) };
         let reason = "it cannot be decoded, and without it the loss of acknowledged writes cannot be detected";
@@ -62,11 +63,12 @@ impl Mark {
         let was_alone = self.alone;
         (self.last, self.vote, self.alone) = (last, vote, false);
         self.put()?;
-        // A vote that is stored here alone overrides the database, so it must not come back after a power loss.
+        // A vote that is stored only here overrides the database, so it must not come back after a
+        // power loss.
         if was_alone { sync::data(&self.file) } else { Ok(()) }
     }
 
-    /// Makes a vote durable that is nowhere else.
+    /// Durably stores a vote that is not in the database.
     pub fn keep_vote(&mut self, vote: &Vote) -> io::Result<()> {
         (self.vote, self.alone) = (Some(*vote), true);
         self.put()?;
@@ -77,7 +79,7 @@ impl Mark {
         self.file.write_all_at(&encode(self.last, self.vote, self.alone), 0)
     }
 
-    /// Lowers it before entries are removed from the end.
+    /// Lowers and syncs the mark before the log is truncated.
     #[track_caller]
     pub fn lower(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.last = last;
@@ -102,7 +104,7 @@ fn encode(last: Option<LogId>, vote: Option<Vote>, alone: bool) -> [u8; LEN] {
     out.resize(LEN - 4, 0);
     let crc = crc32fast::hash(&out);
     out.put_u32(crc);
-    out.try_into().expect("the parts fill it")
+    out.try_into().expect("the buffer has LEN bytes")
 }
 
 fn decode(bytes: &[u8; LEN]) -> Option<(Option<LogId>, Option<Vote>, bool)> {

@@ -1,4 +1,5 @@
-//! The raft log: entries, vote and commit position behind a small trait, written by one thread, read from memory.
+//! The Raft log store for openraft: entries, vote and commit index. One thread writes to a
+//! [`LogBackend`], and recent entries are read from an in-memory cache.
 
 pub(crate) mod backend;
 mod committed;
@@ -34,15 +35,15 @@ use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 use writer::{Op, Writer};
 
-/// Bytes of entries kept in memory for followers and the state machine.
+/// Maximum bytes of entries cached in memory for followers and the state machine.
 pub(crate) const CACHE_BYTES: usize = 8 << 20;
-/// Entries kept in memory at most.
+/// Maximum number of cached entries.
 const CACHE_ENTRIES: usize = 8192;
 
-/// Bytes of new entries after which the need for a snapshot is looked at, whatever the clock says.
+/// Bytes of new entries that trigger a snapshot check before the interval has passed.
 pub(crate) const LOOK_BYTES: u64 = 64 << 20;
 
-/// The newest entries, and what is known of the rest.
+/// The cache of recent entries, and the log's metadata.
 #[derive(Default)]
 struct Tail {
     entries: VecDeque<Entry>,
@@ -51,14 +52,14 @@ struct Tail {
     purged: Option<LogId>,
     vote: Option<Vote>,
     identity: Identity,
-    /// Of all entries, in memory or not.
+    /// Sizes of all entries, whether cached or not.
     sizes: Sizes,
-    /// Bytes of entries since the need for a snapshot was last told.
+    /// Bytes appended since the last snapshot check was triggered.
     untold: u64,
 }
 
 impl Tail {
-    /// Index of the first entry in memory, or of the next one to come.
+    /// Returns the index of the first cached entry, or of the next entry if the cache is empty.
     fn first(&self) -> u64 {
         self.entries.front().map_or_else(|| next_index(self.last), |entry| entry.log_id.index)
     }
@@ -76,7 +77,8 @@ impl Tail {
         }
     }
 
-    /// Forgets the oldest entries beyond the limits, but none that is not yet durable.
+    /// Evicts the oldest entries that exceed the cache limits, but never one that is not yet
+    /// durable.
     fn trim(&mut self, durable: u64) {
         while (self.bytes > CACHE_BYTES || self.entries.len() > CACHE_ENTRIES) && self.first() < durable {
             self.pop_front();
@@ -94,12 +96,12 @@ struct Inner {
     source: Arc<dyn LogSource>,
 }
 
-/// The log of this server. Clones share it.
+/// This server's Raft log. Clones share the same log.
 #[derive(Clone)]
 pub(crate) struct LogStore(Arc<Inner>);
 
 impl LogStore {
-    /// A log over an opened store.
+    /// Creates a log on an opened backend and starts its writer.
     pub fn new(backend: Box<dyn LogBackend>, found: Recovered) -> io::Result<LogStore> {
         let source = backend.source();
         let mut tail = Tail { last: found.purged, purged: found.purged, vote: found.vote, ..Tail::default() };
@@ -112,37 +114,39 @@ impl LogStore {
         Ok(LogStore(Arc::new(Inner { tail: RwLock::new(tail), writer, source })))
     }
 
-    /// Why nothing can be written at present.
+    /// Watches the reason why the log is temporarily read-only, if it is.
     pub fn refusal(&self) -> watch::Receiver<Option<String>> {
         self.0.writer.refusal()
     }
 
-    /// The thread that writes the log ended on its own: nothing will ever be written again.
+    /// Returns whether the writer thread has died, which is permanent.
     pub fn is_broken(&self) -> bool {
         self.0.writer.is_broken()
     }
 
-    /// Returns when much was written, or the disk becomes full: a snapshot may be due.
+    /// Waits until a snapshot may be due, because many bytes were written or the disk is filling
+    /// up.
     pub async fn pressed(&self) {
         self.0.writer.pressed().notified().await;
     }
 
-    /// Bytes of the entries from `next` on.
+    /// Returns the total size in bytes of the entries starting at `next`.
     pub fn bytes_from(&self, next: u64) -> u64 {
         self.0.tail.read().sizes.from(next)
     }
 
-    /// The lowest index from which on the entries before `end` take no more than `bytes`.
+    /// Returns the lowest index such that the entries from it up to `end` (exclusive) fit in
+    /// `bytes`.
     pub fn within(&self, end: u64, bytes: u64) -> u64 {
         self.0.tail.read().sizes.within(end, bytes)
     }
 
-    /// First index that can still be read.
+    /// Returns the first index that has not been purged.
     pub fn first_index(&self) -> u64 {
         next_index(self.0.tail.read().purged)
     }
 
-    /// The last entry.
+    /// Returns the ID of the last entry.
     pub fn last(&self) -> Option<LogId> {
         self.0.tail.read().last
     }

@@ -1,8 +1,8 @@
-//! Giving space back: what is left of the log is written into a new database, which takes the place of the old one.
+//! Reclaims disk space by copying the remaining log into a new database that replaces the old one.
 //!
-//! Sled reuses what it frees, but returns little of its file, and removing entries takes room before it gives any. While the
-//! new database is written the old one counts. Then the names change: `log` becomes `log.old`, `log.new` becomes `log`.
-//! [`settle`] brings that to its end after a crash.
+//! sled reuses freed space but rarely shrinks its file, and deleting entries needs space before it
+//! frees any. The old database stays authoritative during the copy. Then `log` is renamed to
+//! `log.old` and `log.new` to `log`. [`recover`] finishes or rolls back these steps after a crash.
 
 use super::disk::{
     DiskLog, IDENTITY, PURGED, VOTE, create_dir, free_space, open_db, open_journal, record_of, records, sled_error,
@@ -15,7 +15,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// What a new database takes besides its entries, bytes.
+/// Disk space in bytes that a new database needs in addition to its entries.
 const OVERHEAD: u64 = 5 << 20;
 
 fn names(dir: &Path) -> (PathBuf, PathBuf) {
@@ -37,12 +37,12 @@ pub(super) fn sync_parent(dir: &Path) -> io::Result<()> {
     sync::path(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
-/// Ends or takes back a rebuild that a crash has cut short.
+/// Finishes or rolls back a rebuild that was interrupted by a crash.
 pub(super) fn settle(dir: &Path) -> io::Result<()> {
     let (new, old) = names(dir);
     if old.exists() {
         if !dir.exists() {
-            // the old one only gave its name away when the new one was complete
+            // The old directory is only renamed after the new one is complete.
             fs::rename(if new.exists() { &new } else { &old }, dir)?;
         }
         // Until the renames are durable, a power loss brings the old directory back.
@@ -52,7 +52,8 @@ pub(super) fn settle(dir: &Path) -> io::Result<()> {
 }
 
 impl DiskLog {
-    /// Writes the log anew if that gives much back; `left` bytes of its entries are still needed.
+    /// Rewrites the log if that reclaims enough space. `left` is the size in bytes of the remaining
+    /// entries.
     pub(super) fn rebuild(&mut self, left: u64) -> io::Result<()> {
         let dir = self.shared.dir.clone();
         let needed = left + left / 4 + OVERHEAD;
@@ -67,7 +68,7 @@ impl DiskLog {
             target: "agent.server.raft",
             path = %dir.display(),
             bytes = left,
-            "the raft log was written anew to free space",
+            "rewrote the raft log to free disk space",
         );
         Ok(())
     }
@@ -81,7 +82,7 @@ impl DiskLog {
             remove(&new)?;
             return Err(error);
         }
-        // readers wait from here on
+        // Readers block from here on.
         let shared = self.shared.clone();
         let mut db = shared.db.write();
         drop(db.take());
@@ -103,7 +104,7 @@ impl DiskLog {
         Ok(())
     }
 
-    /// Writes vote, identity, purge position and the entries behind that into a new database, durably.
+    /// Durably copies the vote, identity, purge position and remaining entries into a new database.
     fn copy_to(&self, new: &Path) -> io::Result<()> {
         remove(new)?;
         create_dir(new)?;

@@ -1,4 +1,5 @@
-//! Records of the log on disk: one per group commit, cut where they would grow too large for the store underneath.
+//! The on-disk record format of the log. Each group commit is one record, split into parts if it is
+//! too large for sled.
 //!
 //! | at | field |
 //! |---|---|
@@ -10,14 +11,15 @@
 //! | 8 | length of the body u32 |
 //! | 12 | commit position: term u64, index u64 |
 //! | 28 | CRC-32 of key, bytes 0 to 28 and body |
-//! | 32 | body: entries, each behind its length u32 |
+//! | 32 | body: entries, each prefixed with its length u32 |
 
 use crate::codec::{self, Reader};
 use crate::engine::{Entry, LogId, log_id, term_of};
 use bytes::{BufMut, Bytes};
 
-/// Largest body. Sled moves what exceeds a quarter of its segment into files that it never syncs, and rewrites up to 17
-/// neighbours of a leaf as one such piece; `disk.rs` chooses the segment to match.
+/// Maximum size of a record body in bytes. sled moves anything larger than a quarter segment into
+/// blob files that it never syncs, and writes a leaf of up to 17 records as one unit. `disk.rs`
+/// chooses the segment size to match.
 pub(crate) const BODY_MAX: usize = 12 * 1024;
 
 const VERSION: u8 = 1;
@@ -25,10 +27,10 @@ const HEADER: usize = 32;
 const MORE: u8 = 1;
 const COMMIT_KNOWN: u8 = 2;
 
-/// What a record is stored under.
+/// The database key of a record.
 pub(crate) type Key = [u8; 13];
 
-/// Key of a record.
+/// Builds the key for one part of a record.
 pub(crate) fn key(first: u64, part: u32) -> Key {
     let mut key = [b'e'; 13];
     key[1..9].copy_from_slice(&first.to_be_bytes());
@@ -36,7 +38,7 @@ pub(crate) fn key(first: u64, part: u32) -> Key {
     key
 }
 
-/// First index and part of a key.
+/// Parses a key into its first index and part number.
 pub(crate) fn parse_key(key: &[u8]) -> Option<(u64, u32)> {
     let key: &Key = key.try_into().ok().filter(|key: &&Key| key[0] == b'e')?;
     let first = u64::from_be_bytes(key[1..9].try_into().expect("eight bytes"));
@@ -102,24 +104,24 @@ pub(crate) fn pack(entries: &[Entry], commit: Option<LogId>) -> Vec<(Key, Vec<u8
     records
 }
 
-/// Why a record is not what was written.
+/// The reason why a stored record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
-    /// It ends too early: its write never finished.
+    /// The record is truncated, because its write never finished.
     Incomplete,
-    /// It has its length but not its content.
+    /// The record has its full length but invalid contents.
     Corrupt(&'static str),
 }
 
 /// One record as stored.
 pub(crate) struct Record {
-    /// Another part follows.
+    /// Whether another part follows.
     pub more: bool,
-    /// Entries that start here.
+    /// Number of entries that start in this record.
     pub count: u32,
-    /// Commit position when it was written.
+    /// The commit index when the record was written.
     pub commit: Option<LogId>,
-    /// The entries.
+    /// The encoded entries.
     pub body: Bytes,
 }
 
@@ -146,7 +148,7 @@ impl Record {
     }
 }
 
-/// The `count` entries in a whole body.
+/// Decodes the `count` entries in a reassembled body.
 pub(crate) fn unpack(body: Bytes, count: u32) -> Result<Vec<Entry>, Damage> {
     let mut from = Reader(body);
     let mut entries = Vec::new();
@@ -156,7 +158,7 @@ pub(crate) fn unpack(body: Bytes, count: u32) -> Result<Vec<Entry>, Damage> {
         entries.push(codec::get_entry(entry).map_err(|error| Damage::Corrupt(error.0))?);
     }
     if entries.len() != count as usize {
-        return Err(Damage::Corrupt("it holds another number of entries than it says"));
+        return Err(Damage::Corrupt("its entry count does not match its header"));
     }
     Ok(entries)
 }

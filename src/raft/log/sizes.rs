@@ -1,18 +1,18 @@
-//! How many bytes the entries of the log take: one number for each, so that snapshots and purges can go by bytes.
+//! Tracks the size of every log entry, so that snapshots and purges can be triggered by bytes.
 
 use std::collections::VecDeque;
 
-/// Sizes of consecutive entries. What exceeds 4 GiB counts as that.
+/// Sizes of consecutive entries, each capped at 4 GiB.
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
-    /// Index of the first one.
+    /// Index of the first entry.
     first: u64,
     sizes: VecDeque<u32>,
     sum: u64,
 }
 
 impl Sizes {
-    /// Notes the entry behind the last one.
+    /// Records the size of the next entry.
     pub fn push(&mut self, index: u64, size: u64) {
         if self.sizes.is_empty() {
             self.first = index;
@@ -22,7 +22,7 @@ impl Sizes {
         self.sizes.push_back(size);
     }
 
-    /// Forgets the entries from `next` on.
+    /// Removes the entries starting at `next`.
     pub fn truncate(&mut self, next: u64) {
         while self.first + self.sizes.len() as u64 > next
             && let Some(size) = self.sizes.pop_back()
@@ -31,7 +31,7 @@ impl Sizes {
         }
     }
 
-    /// Forgets the entries up to `upto`.
+    /// Removes the entries up to and including `upto`.
     pub fn purge(&mut self, upto: u64) {
         while self.first <= upto
             && let Some(size) = self.sizes.pop_front()
@@ -41,18 +41,19 @@ impl Sizes {
         }
     }
 
-    /// Bytes of all entries.
+    /// Returns the total size of all entries in bytes.
     pub fn sum(&self) -> u64 {
         self.sum
     }
 
-    /// Bytes of the entries from `next` on.
+    /// Returns the total size in bytes of the entries starting at `next`.
     pub fn from(&self, next: u64) -> u64 {
         let before = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.sizes.len());
         self.sizes.range(before..).map(|size| u64::from(*size)).sum()
     }
 
-    /// The lowest index from which on the entries before `end` take no more than `bytes`.
+    /// Returns the lowest index such that the entries from it up to `end` (exclusive) fit in
+    /// `bytes`.
     pub fn within(&self, end: u64, bytes: u64) -> u64 {
         let count = usize::try_from(end.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.sizes.len());
         let mut taken = 0;

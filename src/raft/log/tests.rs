@@ -1,4 +1,4 @@
-//! The log on disk: what comes back after a crash, a torn end, damage in the middle, a second process.
+//! Tests for the on-disk log: crash recovery, torn writes, corruption and locking.
 
 use super::backend::{Change, LogBackend, LogSource, Recovered};
 use super::disk::DiskLog;
@@ -29,8 +29,8 @@ fn open(dir: &Path) -> (DiskLog, Recovered) {
     DiskLog::open(dir, CACHE_BYTES).unwrap()
 }
 
-/// Tries until no process holds the lock of the directory: a child that another test has just forked keeps a copy of every
-/// descriptor until it executes its program, so a lock may outlive its owner for an instant.
+/// Retries while the directory is locked. A child just forked by another test holds a copy of every
+/// descriptor until it calls `exec`, so a lock can briefly outlive its owner.
 fn when_free<T, E: std::fmt::Display>(mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let start = std::time::Instant::now();
     loop {
@@ -43,7 +43,7 @@ fn when_free<T, E: std::fmt::Display>(mut attempt: impl FnMut() -> Result<T, E>)
     }
 }
 
-/// Index, term and payload length of each entry.
+/// Returns the index, term and payload length of each entry.
 fn shape(entries: &[Entry]) -> Vec<(u64, u64, usize)> {
     let len = |entry: &Entry| match &entry.payload {
         Payload::Normal(proposal) => {
@@ -59,7 +59,7 @@ fn expected(term: u64, range: std::ops::Range<u64>, size: usize) -> Vec<(u64, u6
     range.map(|index| (index, term, size)).collect()
 }
 
-/// Changes the stored record of a key by hand.
+/// Modifies a stored record directly, or removes it if `change` returns `false`.
 fn tamper(dir: &Path, key: &[u8], change: impl FnOnce(&mut Vec<u8>) -> bool) {
     let db = when_free(|| sled::Config::new().path(dir).segment_size(1 << 20).open()).unwrap();
     let mut value = db.get(key).unwrap().expect("the record is there").to_vec();
@@ -86,7 +86,7 @@ fn what_was_committed_is_there_after_the_process_is_gone() {
     assert_eq!(shape(&log.source().read(40, 60).unwrap()), expected(3, 40..60, 64));
 }
 
-/// What a crash leaves of a log that is open.
+/// Copies an open log's files, as a crash would leave them.
 fn crashed(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     std::fs::create_dir(copy.path().join("blobs")).unwrap();
@@ -102,7 +102,7 @@ fn a_crash_at_any_time_loses_nothing_that_was_acknowledged() {
     let (mut log, _) = open(dir.path());
     log.commit(&[Change::Vote(vote(1))], None).unwrap();
     let mut last: u64 = 0;
-    // small ones fill the journal several times; large ones, votes and truncations go past it
+    // Small appends fill the journal several times. Large appends, votes and truncations bypass it.
     for round in 0..60u64 {
         let size = if round % 7 == 3 { 200_000 } else { 2_000 };
         for _ in 0..if size > 2_000 { 1 } else { 20 } {
@@ -184,7 +184,7 @@ fn a_flipped_byte_in_the_journal_is_noticed() {
         bad[byte] ^= 1;
         std::fs::write(&path, bad).unwrap();
         let text = refusal(copy.path());
-        assert!(text.contains("journal is damaged"), "byte {byte}: {text}");
+        assert!(text.contains("journal is corrupt"), "byte {byte}: {text}");
     }
 }
 
@@ -198,7 +198,7 @@ fn files_that_are_missing_are_noticed_and_unfinished_ones_are_not() {
         let copy = crashed(dir.path());
         missing.iter().for_each(|name| std::fs::remove_file(copy.path().join(name)).unwrap());
         let text = refusal(copy.path());
-        assert!(text.contains(&format!("{} is damaged", missing[0])), "{missing:?}: {text}");
+        assert!(text.contains(&format!("{} is corrupt", missing[0])), "{missing:?}: {text}");
         let copy = crashed(dir.path());
         missing.iter().for_each(|name| std::fs::write(copy.path().join(name), "").unwrap());
         refusal(copy.path());
@@ -222,7 +222,7 @@ fn large_and_small_entries_share_a_log() {
     for index in 0..sizes.len() as u64 {
         assert_eq!(shape(&log.source().read(index, index + 1).unwrap())[0].2, sizes[index as usize]);
     }
-    // nothing may go to files that the store never syncs
+    // No data may end up in blob files, which sled never syncs.
     assert_eq!(std::fs::read_dir(dir.path().join("blobs")).unwrap().count(), 0);
 }
 
@@ -303,7 +303,7 @@ fn a_record_that_was_not_written_to_its_end_is_dropped() {
         log.commit(&[Change::Append(entries(1, 0..5, 16))], None).unwrap();
         log.commit(&[Change::Append(vec![entry(1, 5, record::BODY_MAX * 2)])], Some(log_id(1, 4))).unwrap();
         drop(log);
-        // the process ended before the acknowledgement, and so before the mark was written
+        // The process died before the acknowledgement, and therefore before the mark was written.
         let mut mark = mark::Mark::open(&dir.path().join("end")).unwrap();
         mark.lower(Some(log_id(1, 4))).unwrap();
         tamper(dir.path(), &record::key(5, 2), cut);
@@ -317,7 +317,7 @@ fn a_record_that_was_not_written_to_its_end_is_dropped() {
 
 fn refusal(dir: &Path) -> String {
     match DiskLog::open(dir, CACHE_BYTES) {
-        Ok(_) => panic!("a damaged log was opened"),
+        Ok(_) => panic!("a corrupt log was opened"),
         Err(error) => error.to_string(),
     }
 }
@@ -337,7 +337,7 @@ fn damage_stops_the_start_and_names_file_and_remedy() {
     type Tampering = dyn Fn(&mut Vec<u8>) -> bool;
     let cases: [(&str, u64, &Tampering); 5] = [
         ("the record of raft entry 5 cannot be used: its checksum does not match", 5, &flip),
-        ("the record of raft entry 5 is cut short", 5, &cut),
+        ("the record of raft entry 5 is truncated", 5, &cut),
         ("raft entry 5 is missing, 10 follows", 5, &gone),
         ("the record of raft entry 15 cannot be used: its checksum does not match", 15, &flip),
         ("raft entry 0 is missing, 5 follows", 0, &gone),
@@ -346,7 +346,7 @@ fn damage_stops_the_start_and_names_file_and_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let (mut log, _) = open(dir.path());
         for first in [0, 5, 10, 15] {
-            // a vote brings what is in front of it to the database
+            // Storing a vote forces the preceding entries into the database.
             log.commit(&[Change::Append(entries(1, first..first + 5, 16)), Change::Vote(vote(1))], None).unwrap();
         }
         drop(log);
@@ -454,7 +454,7 @@ async fn readers_see_memory_and_disk_as_one_log() {
 
 #[tokio::test]
 async fn appends_that_arrive_during_a_sync_share_the_next_one() {
-    /// Says how many changes came, then waits to be let on.
+    /// Reports the size of each batch, then blocks until it is released.
     struct Slow(std::sync::mpsc::Sender<usize>, std::sync::mpsc::Receiver<()>);
     impl LogBackend for Slow {
         fn commit(&mut self, changes: &[Change], _committed: Option<LogId>) -> io::Result<()> {
@@ -528,7 +528,7 @@ fn a_flipped_byte_anywhere_in_the_file_never_shortens_the_log_in_silence() {
         bad[good.len() * case / 24 + 777] ^= 0x55;
         std::fs::write(copy.path().join("db"), bad).unwrap();
         match DiskLog::open(copy.path(), CACHE_BYTES) {
-            // the byte belonged to a page that was written again later
+            // The byte was in a page that has since been rewritten.
             Ok((_, found)) => {
                 assert_eq!((found.last, found.vote), (Some(log_id(4, 299)), Some(vote(4))), "case {case}")
             }
@@ -566,7 +566,7 @@ fn a_corrupt_mark_stops_the_start() {
         // a failed start must not repair the mark for the next one
         for _ in 0..2 {
             let error = refusal(copy.path());
-            assert!(error.contains("end is damaged"), "{bad:?}: {error}");
+            assert!(error.contains("end is corrupt"), "{bad:?}: {error}");
         }
     }
 }
@@ -593,10 +593,10 @@ fn a_vote_that_found_no_room_in_the_database_counts() {
     drop(log);
     let (mut log, found) = open(dir.path());
     assert_eq!((found.vote, found.last), (Some(vote(5)), Some(log_id(2, 2))));
-    // the next write brings it to its place, where it is needed from then on
+    // The next write moves the vote into the database.
     log.commit(&[Change::Append(entries(5, 3..4, 8))], None).unwrap();
     drop(log);
-    // nothing stands there alone any more
+    // Clear the mark, so that the vote can only come from the database.
     mark::Mark::open(&dir.path().join("end")).unwrap().write(None, None).unwrap();
     assert_eq!(open(dir.path()).1.vote, Some(vote(5)));
 }
@@ -616,7 +616,7 @@ fn a_purged_log_gives_its_space_back() {
     let source = log.source();
     log.shrink(3 * 400_000).unwrap();
     assert!(size() < 6 << 20, "{}", size());
-    assert_eq!(shape(&source.read(57, 60).unwrap()), expected(1, 57..60, 400_000), "readers go on");
+    assert_eq!(shape(&source.read(57, 60).unwrap()), expected(1, 57..60, 400_000), "existing readers keep working");
     log.commit(&[Change::Append(entries(1, 60..61, 8))], None).unwrap();
     drop((log, source));
     let names = || {
@@ -627,7 +627,7 @@ fn a_purged_log_gives_its_space_back() {
     };
     assert_eq!(names(), ["log"]);
 
-    // a crash between the two changes of names, and one before them
+    // Simulate a crash between the two renames, and one before them.
     let copy = |to: &str| {
         let copied = std::process::Command::new("cp").arg("-r").arg(&log_dir).arg(dir.path().join(to)).status();
         assert!(copied.unwrap().success());
@@ -648,7 +648,7 @@ fn a_purged_log_gives_its_space_back() {
 
 #[tokio::test]
 async fn votes_and_purges_do_not_wait_for_space() {
-    /// A disk that has room again when entries were purged.
+    /// A full disk that has space again after a purge.
     struct Full(Arc<parking_lot::Mutex<(bool, Vec<String>)>>);
     impl LogBackend for Full {
         fn commit(&mut self, changes: &[Change], _committed: Option<LogId>) -> io::Result<()> {

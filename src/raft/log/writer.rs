@@ -1,8 +1,10 @@
-//! The one thread that writes the log: it drains its queue, writes everything, syncs once, and only then tells the waiting.
+//! The log writer thread: it drains its queue, writes everything, syncs once, and only then
+//! acknowledges the writes.
 //!
-//! Proposals that arrive while a sync is under way share the next one (group commit). When the disk is full the thread keeps
-//! what it has and tries again; until then [`Writer::refusal`] holds the reason and proposals are refused. Votes are kept and
-//! entries purged all the same: the consensus waits for the ones, and the others are what makes room.
+//! Proposals that arrive during a sync share the next one (group commit). When the disk is full,
+//! the thread keeps its batch and retries; meanwhile [`Writer::read_only_reason`] is set and
+//! proposals are rejected. Votes and purges are still processed, because openraft blocks on votes
+//! and purges are what frees space.
 
 use super::backend::{Change, LogBackend};
 use crate::engine::{Entry, LogId, TypeConfig, Vote};
@@ -17,24 +19,26 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 
-/// Pause before a full disk is looked at again.
+/// Interval between retries while the disk is full.
 const FULL_RETRY: Duration = Duration::from_millis(500);
-/// Below this much free space no entries are written: sled does not survive a failed write, and making room takes some.
+/// No entries are written below this many free bytes, because sled does not survive a failed write
+/// and reclaiming space needs some.
 pub(super) const RESERVE: u64 = 8 << 20;
-/// Below this much free space a snapshot shall make room, before writes have to be refused.
+/// Below this many free bytes, a snapshot is requested to reclaim space before writes have to be
+/// rejected.
 pub(crate) const LOW: u64 = 4 * RESERVE;
 
-/// Something to write.
+/// A queued write.
 pub(crate) enum Op {
-    /// Entries, and whom to tell.
+    /// Entries, and the callback for when they are durable.
     Append(Vec<Entry>, IOFlushed<TypeConfig>),
-    /// A vote, and whom to tell.
+    /// A vote, and the channel for its result.
     Vote(Vote, oneshot::Sender<io::Result<()>>),
     /// An identity, and the callback for when it is durable.
     Identity(Identity, IOFlushed<TypeConfig>),
-    /// Entries behind this one go.
+    /// Removes the entries after this one.
     Truncate(Option<LogId>),
-    /// Entries up to this one go.
+    /// Removes the entries up to and including this one.
     Purge(LogId),
 }
 
@@ -42,9 +46,9 @@ pub(crate) enum Op {
 struct Queue {
     ops: Vec<Op>,
     closed: bool,
-    /// Index behind the last durable entry.
+    /// Index after the last durable entry.
     durable: u64,
-    /// Counts truncations: a batch taken before one says nothing about entries written over it.
+    /// Number of truncations so far. A batch taken before a truncation must not advance `durable`.
     truncations: u64,
 }
 
@@ -56,7 +60,7 @@ struct Shared {
     committed: Mutex<Option<LogId>>,
     refusal: watch::Sender<Option<String>>,
     pressed: Notify,
-    /// Bytes of the entries that are still needed.
+    /// Total size in bytes of the entries that have not been purged.
     left: AtomicU64,
 }
 
@@ -67,14 +71,14 @@ impl Shared {
     }
 }
 
-/// Handle of the thread. Dropping it writes what is queued and ends the thread.
+/// A handle to the writer thread. Dropping it writes the queued operations and stops the thread.
 pub(crate) struct Writer {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Writer {
-    /// Starts the thread. `durable` is the index behind the last entry on disk.
+    /// Starts the thread. `durable` is the index after the last entry on disk.
     pub fn start(backend: Box<dyn LogBackend>, durable: u64, committed: Option<LogId>) -> io::Result<Writer> {
         let shared = Arc::new(Shared {
             queue: Mutex::new(Queue { durable, ..Queue::default() }),
@@ -97,7 +101,8 @@ impl Writer {
         Ok(Writer { shared, thread: Mutex::new(Some(thread)) })
     }
 
-    /// Queues a write and returns at once. After [`Writer::close`] it is dropped, which tells whoever waits for it.
+    /// Queues a write without blocking. After [`Writer::close`] the write is dropped, which closes
+    /// its callback.
     pub fn push(&self, op: Op) {
         let mut queue = self.shared.queue.lock();
         if queue.closed {
@@ -112,37 +117,37 @@ impl Writer {
         self.shared.wake_writer();
     }
 
-    /// Index behind the last durable entry.
+    /// Returns the index after the last durable entry.
     pub fn durable(&self) -> u64 {
         self.shared.queue.lock().durable
     }
 
-    /// Notes the commit position; it is stored with the next record.
+    /// Sets the commit index, which is stored with the next record.
     pub fn set_committed(&self, committed: Option<LogId>) {
         *self.shared.committed.lock() = committed;
     }
 
-    /// The commit position.
+    /// Returns the commit index.
     pub fn committed(&self) -> Option<LogId> {
         *self.shared.committed.lock()
     }
 
-    /// Why nothing can be written at present.
+    /// Watches the reason why the log is read-only, if it is.
     pub fn refusal(&self) -> watch::Receiver<Option<String>> {
         self.shared.refusal.subscribe()
     }
 
-    /// Woken when the disk becomes full.
+    /// Returns the signal that requests a snapshot, for example when disk space is low.
     pub fn pressed(&self) -> &Notify {
         &self.shared.pressed
     }
 
-    /// Notes how many bytes of entries are still needed.
+    /// Sets the total size of the entries that have not been purged.
     pub fn set_left(&self, bytes: u64) {
         self.shared.left.store(bytes, Ordering::Relaxed);
     }
 
-    /// The thread ended although nobody closed it.
+    /// Returns whether the thread has exited without being closed.
     pub fn is_broken(&self) -> bool {
         self.thread.lock().as_ref().is_some_and(JoinHandle::is_finished)
     }
@@ -152,7 +157,7 @@ impl Writer {
         self.shared.queue.lock().closed = true;
         self.shared.wake_writer();
         if let Some(thread) = self.thread.lock().take() {
-            // a panic there has been reported by its hook
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }
@@ -164,7 +169,7 @@ impl Drop for Writer {
     }
 }
 
-/// Whom to tell about a batch.
+/// A caller that waits for a batch to become durable.
 enum Waiter {
     Append(IOFlushed<TypeConfig>),
     Vote(Vote, oneshot::Sender<io::Result<()>>),
@@ -174,19 +179,19 @@ impl Waiter {
     fn tell(self, result: io::Result<()>) {
         match self {
             Waiter::Append(flushed) => flushed.io_completed(result),
-            // the waiting one may be gone: then nobody acts on the vote
+            // If the caller is gone, nothing acts on the vote.
             Waiter::Vote(_, told) => drop(told.send(result)),
         }
     }
 }
 
-/// What is written at once.
+/// The changes in one group commit.
 #[derive(Default)]
 struct Batch {
     changes: Vec<Change>,
     waiting: Vec<Waiter>,
     purges: bool,
-    /// Index behind the last entry, if the batch changes it.
+    /// Index after the last entry, if the batch changes it.
     durable: Option<u64>,
 }
 
@@ -221,12 +226,13 @@ impl Batch {
         batch
     }
 
-    /// Nothing in it needs much room.
+    /// Returns whether the batch only contains purges, which need little disk space.
     fn is_small(&self) -> bool {
         self.changes.iter().all(|change| matches!(change, Change::Purge(_)))
     }
 
-    /// Keeps its votes where no space is needed, and tells who waits for them: without an answer the consensus stands still.
+    /// Stores the batch's votes without using new space and acknowledges them, because openraft
+    /// blocks until they are durable.
     fn keep_votes(&mut self, backend: &mut dyn LogBackend) -> io::Result<()> {
         let mut waiting = Vec::with_capacity(self.waiting.len());
         for waiter in self.waiting.drain(..) {
@@ -256,7 +262,7 @@ fn run(mut backend: Box<dyn LogBackend>, shared: &Shared) {
         }
         if tidy {
             tidy = backend.tidy().unwrap_or_else(|error| {
-                tracing::warn!(target: "agent.server.raft", %error, "purging the raft log failed");
+                tracing::warn!(target: "agent.server.raft", %error, "failed to purge the raft log");
                 false
             });
         }
@@ -281,7 +287,8 @@ async fn run_simulated(mut backend: Box<dyn LogBackend>, shared: Arc<Shared>, la
     }
 }
 
-/// Waits for work unless there is some tidying to do.
+/// Takes the queued operations. Blocks until there are any, unless `purging` indicates other
+/// pending work.
 fn next(shared: &Shared, tidy: bool) -> (Vec<Op>, u64, bool) {
     let mut queue = shared.queue.lock();
     while queue.ops.is_empty() && !queue.closed && !tidy {
@@ -290,7 +297,7 @@ fn next(shared: &Shared, tidy: bool) -> (Vec<Op>, u64, bool) {
     (std::mem::take(&mut queue.ops), queue.truncations, queue.closed)
 }
 
-/// Writes one batch and tells the waiting; true when entries were purged.
+/// Writes and acknowledges one batch. Returns whether it purged entries.
 fn write(backend: &mut dyn LogBackend, shared: &Shared, mut batch: Batch, truncations: u64) -> bool {
     let result = persist(backend, shared, &mut batch);
     acknowledge(shared, &mut batch, &result, truncations);
@@ -318,7 +325,7 @@ fn acknowledge(shared: &Shared, batch: &mut Batch, result: &io::Result<()>, trun
 
 fn shrink(backend: &mut dyn LogBackend, shared: &Shared) {
     if let Err(error) = backend.shrink(shared.left.load(Ordering::Relaxed)) {
-        tracing::warn!(target: "agent.server.raft", %error, "the raft log gives no space back");
+        tracing::warn!(target: "agent.server.raft", %error, "failed to reclaim disk space from the raft log");
     }
 }
 
@@ -326,7 +333,7 @@ pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-/// Commits, waiting for space as long as it takes, unless the server stops.
+/// Commits a batch. If the disk is full, waits for space until the server stops.
 fn persist(backend: &mut dyn LogBackend, shared: &Shared, batch: &mut Batch) -> io::Result<()> {
     loop {
         let committed = *shared.committed.lock();
@@ -372,15 +379,16 @@ fn persist(backend: &mut dyn LogBackend, shared: &Shared, batch: &mut Batch) -> 
     }
 }
 
-/// Says that nothing will be written any more.
+/// Logs a fatal write error and makes the log permanently read-only.
 fn give_up(backend: &dyn LogBackend, shared: &Shared, error: io::Error) -> io::Error {
     let text = format!("raft log {}: {error}", backend.path().display());
-    tracing::error!(target: "agent.server.raft", "writing the raft log failed, this server stops taking part: {text}");
+    tracing::error!(target: "agent.server.raft", "failed to write the raft log, stopping Raft on this server: {text}");
     shared.refusal.send_replace(Some(text));
     error
 }
 
-/// While a batch waits for space: keeps the votes and makes the purges that have come since. False when the server stops.
+/// Processes newly queued votes and purges while a batch waits for disk space. Returns `false` if
+/// the server is stopping.
 fn serve_waiting(backend: &mut dyn LogBackend, shared: &Shared, batch: &Batch) -> io::Result<bool> {
     let mut queue = shared.queue.lock();
     if !queue.closed {
@@ -389,7 +397,7 @@ fn serve_waiting(backend: &mut dyn LogBackend, shared: &Shared, batch: &Batch) -
     if queue.closed {
         return Ok(false);
     }
-    // a purge may only overtake entries, not the removal of others that stood in their place
+    // A purge may overtake appends, but not a truncation.
     let truncates = batch.changes.iter().any(|change| matches!(change, Change::TruncateAfter(_)))
         || queue.ops.iter().any(|op| matches!(op, Op::Truncate(_)));
     let overtakes = |op: &mut Op| matches!(op, Op::Vote(..)) || (!truncates && matches!(op, Op::Purge(_)));
@@ -400,11 +408,11 @@ fn serve_waiting(backend: &mut dyn LogBackend, shared: &Shared, batch: &Batch) -
     if early.purges && early.is_small() {
         let committed = *shared.committed.lock();
         if let Err(error) = backend.commit(&early.changes, committed) {
-            tracing::warn!(target: "agent.server.raft", %error, "purging the raft log failed");
+            tracing::warn!(target: "agent.server.raft", %error, "failed to purge the raft log");
         }
     }
     shrink(backend, shared);
-    // a store that cannot keep votes without space has them written with the rest
+    // Requeue the votes that the backend could not store without new space.
     let mut queue = shared.queue.lock();
     let late = early.waiting.into_iter().filter_map(|waiter| match waiter {
         Waiter::Vote(vote, told) => Some(Op::Vote(vote, told)),

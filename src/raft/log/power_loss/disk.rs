@@ -53,14 +53,14 @@ impl Node {
     }
 }
 
-/// What happens to the changes that were not synced.
+/// The fate of unsynced changes in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Crash {
     /// `kill -9`: all of them are visible, and still not durable.
     Kill,
     /// All of them are lost.
     LoseAll,
-    /// Those of the file that is being synced are lost, all others survive.
+    /// The changes to the file that is being synced are lost, and all others survive.
     LoseTarget,
     /// A random part of them survives.
     Reorder,
