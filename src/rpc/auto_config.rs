@@ -1,7 +1,8 @@
-//! The messages of `AutoConfig.InitialConfiguration` (`spec/rpc.md` 13, `spec/acl-and-tls.md` 17), and their form on disk:
-//! protobuf's JSON with all fields, in which 64-bit numbers are texts.
+//! Protobuf messages of `AutoConfig.InitialConfiguration` (`spec/rpc.md` 13, `spec/acl-and-tls.md`
+//! 17). On disk they use the protobuf JSON mapping with all fields present and 64-bit integers as
+//! strings.
 
-#![expect(missing_docs, reason = "the fields are those of the messages")]
+#![expect(missing_docs, reason = "the fields mirror the protobuf definitions")]
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use tribune_types::requests::Request;
 use tribune_types::secret::hidden;
 use tribune_types::{Blob, Timestamp as Instant};
 
-/// A message inside of a call: a byte string.
+/// A protobuf message embedded in an RPC as a byte string.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Protobuf(pub Blob);
@@ -25,7 +26,7 @@ impl Protobuf {
     /// Decodes a message.
     ///
     /// # Errors
-    /// Bytes of another shape.
+    /// Returns an error if the bytes are not a valid `M`.
     pub fn read<M: Message + Default>(&self) -> Result<M, String> {
         M::decode(self.0.0.clone()).map_err(|error| error.to_string())
     }
@@ -41,7 +42,7 @@ impl Request for Protobuf {
     }
 }
 
-/// What an agent says that asks for its configuration.
+/// An agent's request for its initial configuration.
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
 #[prost(skip_debug)]
 pub struct AutoConfigRequest {
@@ -54,18 +55,18 @@ pub struct AutoConfigRequest {
     #[prost(string, tag = "5")]
     #[debug("{}", hidden(jwt))]
     pub jwt: String,
-    /// Token that it has already.
+    /// The ACL token that the agent already has.
     #[prost(string, tag = "6")]
     #[debug("{}", hidden(consul_token))]
     pub consul_token: String,
-    /// Request for a certificate, PEM.
+    /// PEM-encoded certificate signing request.
     #[prost(string, tag = "7")]
     pub csr: String,
     #[prost(string, tag = "8")]
     pub partition: String,
 }
 
-/// What it gets.
+/// The configuration and certificates returned to the agent.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutoConfigResponse {
@@ -76,7 +77,7 @@ pub struct AutoConfigResponse {
     pub ca_roots: Option<CaRoots>,
     #[prost(message, optional, tag = "3")]
     pub certificate: Option<IssuedCert>,
-    /// The authorities that the servers are configured with, PEM.
+    /// PEM-encoded CA certificates from the servers' configuration.
     #[prost(string, repeated, tag = "4")]
     #[serde(rename = "ExtraCACertificates")]
     pub extra_ca_certificates: Vec<String>,
@@ -132,7 +133,7 @@ pub struct Acl {
     pub enable_token_persistence: bool,
 }
 
-/// Tokens for the agent; only its own is handed out.
+/// ACL tokens for the agent. Only the agent token is distributed.
 #[derive(Clone, PartialEq, Message, derive_more::Debug, Serialize, Deserialize)]
 #[prost(skip_debug)]
 #[serde(rename_all = "PascalCase", default)]
@@ -175,10 +176,10 @@ pub struct Tls {
     pub verify_outgoing: bool,
     #[prost(bool, tag = "2")]
     pub verify_server_hostname: bool,
-    /// Names, separated by commas.
+    /// Comma-separated cipher suite names.
     #[prost(string, tag = "3")]
     pub cipher_suites: String,
-    /// Empty for the usual one.
+    /// Empty selects the default.
     #[prost(string, tag = "4")]
     pub min_version: String,
 }
@@ -243,7 +244,7 @@ pub struct IssuedCert {
     #[prost(string, tag = "2")]
     #[serde(rename = "CertPEM")]
     pub cert_pem: String,
-    /// Filled in by its holder, on disk only.
+    /// Filled in by the agent; only present on disk.
     #[prost(string, tag = "3")]
     #[serde(rename = "PrivateKeyPEM")]
     #[debug("{}", hidden(private_key_pem))]
@@ -274,7 +275,7 @@ pub struct RaftIndex {
     pub modify_index: u64,
 }
 
-/// Time since 1970.
+/// A protobuf `Timestamp`: time since the Unix epoch.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Moment {
     #[prost(int64, tag = "1")]
@@ -283,7 +284,7 @@ pub struct Moment {
     pub nanos: i32,
 }
 
-/// Numbers as texts; numbers are read as well.
+/// Serializes a `u64` as a string. Deserializes from a string or a number.
 mod text {
     use serde::de::{self, Deserializer, Visitor};
     use serde::{Serialize, Serializer};
@@ -298,7 +299,7 @@ mod text {
         impl Visitor<'_> for Number {
             type Value = u64;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a number, or its text")
+                f.write_str("a number or a numeric string")
             }
             fn visit_u64<E: de::Error>(self, number: u64) -> Result<u64, E> {
                 Ok(number)
@@ -311,7 +312,7 @@ mod text {
     }
 }
 
-/// Moments as RFC 3339.
+/// Serializes timestamps as RFC 3339.
 mod moment {
     use super::{Instant, Moment};
     use serde::de::{Deserializer, Error};

@@ -1,9 +1,9 @@
-//! A bucket of tokens: how often something may happen.
+//! A token bucket rate limiter.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What may still happen now.
+/// Token bucket state. The caller passes the rate and burst size on each call.
 #[derive(Debug)]
 pub struct Bucket {
     tokens: f64,
@@ -11,12 +11,13 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// One that lets so many pass at once.
+    /// Creates a bucket that initially holds `tokens` tokens.
     pub fn full(tokens: f64, now: Instant) -> Bucket {
         Bucket { tokens: tokens.max(0.0), filled: now }
     }
 
-    /// One may pass now; `rate` per second do, and `burst` at once.
+    /// Takes one token and returns whether one was available. The bucket refills at `rate` tokens
+    /// per second, up to `burst`.
     pub fn pass(&mut self, rate: f64, burst: f64, now: Instant) -> bool {
         let earned = now.saturating_duration_since(self.filled).as_secs_f64() * rate;
         self.tokens = (self.tokens + earned).min(burst);
@@ -28,7 +29,7 @@ impl Bucket {
         true
     }
 
-    /// When the next may pass, as far as that is not later than `most`.
+    /// Returns the time until the next token is available, capped at `max`.
     pub fn next(&self, rate: f64, most: Duration) -> Duration {
         let seconds = (1.0 - self.tokens).max(0.0) / rate;
         if seconds < most.as_secs_f64() { Duration::from_secs_f64(seconds) } else { most }
@@ -47,7 +48,7 @@ mod tests {
         assert_eq!(passed(&mut bucket, start), 10);
         assert_eq!(bucket.next(10.0, Duration::from_secs(1)), Duration::from_millis(100));
         assert_eq!(passed(&mut bucket, start + Duration::from_millis(500)), 5);
-        assert_eq!(passed(&mut bucket, start), 0, "a clock that goes back gives nothing");
+        assert_eq!(passed(&mut bucket, start), 0, "no refill when the clock goes backwards");
         assert_eq!(passed(&mut bucket, start + Duration::from_secs(60)), 10, "no more than the burst is saved");
         for rate in [0.0, 0.01] {
             assert_eq!(bucket.next(rate, Duration::from_secs(1)), Duration::from_secs(1), "{rate}");

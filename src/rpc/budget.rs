@@ -1,26 +1,27 @@
-//! How much all of one session, connection or client may hold together, and how much all of a port: bytes of requests and answers,
-//! and streams. What is small passes freely, so that those who behave are served also while somebody fills the budget.
+//! Hierarchical resource budgets. They limit the request and response bytes and the streams held by
+//! one session, connection or client, and by a whole port. Small allocations are exempt, so
+//! well-behaved clients are still served while another client exhausts the budget.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tribune_telemetry::limits::{self, Limit};
 
-/// Bytes of one port.
+/// Byte budget of one port.
 pub const PORT_BYTES: usize = 1 << 30;
 
-/// Bytes of one session.
+/// Byte budget of one session.
 pub const SESSION_BYTES: usize = 256 << 20;
 
-/// Requests and answers up to this size are not counted.
+/// Requests and responses up to this size are not counted.
 pub const FREE: usize = 64 << 10;
 
-/// Streams of the sessions of one port.
+/// Maximum number of streams across all sessions of one port.
 pub const PORT_STREAMS: usize = 64 << 10;
 
-/// So many streams of a session are not counted.
+/// Number of streams per session that are not counted.
 pub const FREE_STREAMS: usize = 256;
 
-/// An amount of something, perhaps a part of a larger one.
+/// A limit on a resource, optionally nested in a parent budget.
 #[derive(Debug)]
 pub struct Budget {
     limit: usize,
@@ -32,17 +33,18 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// An amount of which shares up to `free` cost nothing. `counter` counts those who wanted more than there was.
+    /// Creates a root budget. Shares up to `free` are not counted. `counter` records requests that
+    /// exceed the limit.
     pub fn new(limit: usize, free: usize, counter: &'static Limit) -> Arc<Budget> {
         Arc::new(Budget { limit, free, used: AtomicUsize::new(0), whole: None, counter })
     }
 
-    /// The bytes of a port.
+    /// Creates the byte budget of a port.
     pub fn of_port(limit: usize) -> Arc<Budget> {
         Budget::new(limit, FREE, &limits::RPC_SESSION_BYTES)
     }
 
-    /// What one of those may have who live on `whole`.
+    /// Creates a child budget whose usage also counts against `parent`.
     pub fn part(whole: &Arc<Budget>, limit: usize) -> Arc<Budget> {
         let (free, counter) = (whole.free, whole.counter);
         Arc::new(Budget { limit, free, used: AtomicUsize::new(0), whole: Some(whole.clone()), counter })
@@ -71,7 +73,7 @@ impl Budget {
     }
 }
 
-/// What one stream holds of a budget; given back when dropped.
+/// One stream's reservation in a budget, released on drop.
 #[derive(Debug)]
 pub struct Share {
     budget: Arc<Budget>,
@@ -79,12 +81,13 @@ pub struct Share {
 }
 
 impl Share {
-    /// Nothing yet.
+    /// Creates an empty reservation.
     pub fn of(budget: &Arc<Budget>) -> Share {
         Share { budget: budget.clone(), held: 0 }
     }
 
-    /// Holds what a stream needs that keeps so many bytes; false, with what was held before, when there are not so many.
+    /// Resizes the reservation to `bytes`. Returns `false` and leaves it unchanged if the budget is
+    /// exhausted.
     pub fn resize(&mut self, bytes: usize) -> bool {
         let wanted = if bytes > self.budget.free { bytes } else { 0 };
         if wanted > self.held && !self.budget.take(wanted - self.held) {
@@ -98,7 +101,7 @@ impl Share {
         true
     }
 
-    /// Holds as many bytes more.
+    /// Grows the reservation by `bytes`. Returns `false` if the budget is exhausted.
     pub fn grow(&mut self, bytes: usize) -> bool {
         self.resize(self.held + bytes)
     }
@@ -120,9 +123,9 @@ mod tests {
         let (one, two) = (Budget::part(&port, 6 * FREE), Budget::part(&port, 6 * FREE));
         let (mut a, mut b, mut c) = (Share::of(&one), Share::of(&one), Share::of(&two));
         assert!(a.resize(4 * FREE) && !b.resize(3 * FREE), "the session is full");
-        assert!(b.resize(FREE), "small ones always pass");
+        assert!(b.resize(FREE), "small reservations are exempt");
         assert!(!c.resize(7 * FREE) && c.resize(6 * FREE) && !b.resize(2 * FREE), "the port is full");
-        assert!(a.resize(FREE) && b.resize(2 * FREE), "what was given back can be had");
+        assert!(a.resize(FREE) && b.resize(2 * FREE), "released bytes are available again");
         drop((a, b, c));
         assert_eq!((port.used.load(Relaxed), one.used.load(Relaxed)), (0, 0));
     }

@@ -1,4 +1,5 @@
-//! Requests and answers of net/rpc: two msgpack values one behind the other, without a length (`spec/rpc.md` 4).
+//! Codec for Go's net/rpc. A request or response is two consecutive msgpack values, header and
+//! body, without a length prefix (`spec/rpc.md` 4).
 
 use super::budget::Share;
 use super::error::CallError;
@@ -14,41 +15,41 @@ use tokio::time::{Instant, timeout_at};
 use tribune_telemetry::limits;
 use tribune_types::msgpack::{self, Bounds, MAX_DEPTH, Shape};
 
-/// Longest header of a request or an answer.
+/// Maximum size of a request or response header, in bytes.
 const HEADER_LIMIT: usize = 64 << 10;
 
-/// Bytes asked of a stream at once at least.
+/// Minimum buffer space reserved for each read.
 const CHUNK: usize = 4 << 10;
 
-/// A buffer that grew beyond this is given back between messages.
+/// A buffer that grew beyond this size is freed between messages.
 const KEPT: usize = 16 << 10;
 
-/// The body of a call without content, and of every refusal.
+/// An empty msgpack map: the body of empty replies and of all error responses.
 const NOTHING: &[u8] = &[0x80];
 
 /// Header of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RequestHeader {
-    /// Echoed in the answer.
+    /// Sequence number, echoed in the response.
     pub seq: u64,
     /// `Service.Method`.
     pub service_method: String,
 }
 
-/// Header of an answer.
+/// Header of a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ResponseHeader {
-    /// The refusal, or empty.
+    /// The error message; empty on success.
     pub error: String,
-    /// That of the request.
+    /// Sequence number of the request.
     pub seq: u64,
-    /// That of the request.
+    /// Method name of the request.
     pub service_method: String,
 }
 
-/// Starts a request: the body goes behind it.
+/// Writes a request header. The caller appends the body.
 pub fn begin_request(out: &mut Vec<u8>, seq: u64, method: &str) -> Result<(), msgpack::Error> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
@@ -59,10 +60,10 @@ pub fn begin_request(out: &mut Vec<u8>, seq: u64, method: &str) -> Result<(), ms
     msgpack::to_end_of(out, &Header { seq, service_method: method })
 }
 
-/// A whole request.
+/// Encodes a request, header and body.
 ///
 /// # Errors
-/// The server would not take one that is so large or nested so deep.
+/// Returns an error if the request exceeds the server's size or nesting limit.
 pub fn request<M: Method>(seq: u64, args: &M::Args) -> Result<Vec<u8>, CallError> {
     let mut out = Vec::with_capacity(512);
     begin_request(&mut out, seq, M::NAME).map_err(|error| CallError::Refused(error.0))?;
@@ -70,10 +71,10 @@ pub fn request<M: Method>(seq: u64, args: &M::Args) -> Result<Vec<u8>, CallError
     Ok(out)
 }
 
-/// The body of a request alone, for one that may be sent several times.
+/// Encodes only the body of a request, so that it can be reused across retries.
 ///
 /// # Errors
-/// As [`request`].
+/// Returns an error if the body exceeds the server's size or nesting limit.
 pub fn body<M: Method>(args: &M::Args) -> Result<Bytes, CallError> {
     let mut out = Vec::with_capacity(512);
     add_body::<M>(&mut out, args)?;
@@ -85,15 +86,15 @@ fn add_body<M: Method>(out: &mut Vec<u8>, args: &M::Args) -> Result<(), CallErro
     msgpack::to_end_within(bounds, out, args).map_err(|error| CallError::Refused(error.0))
 }
 
-/// What the body of an answer says.
+/// Decodes a response body.
 ///
 /// # Errors
-/// It has another shape.
+/// Returns an error if the body is not a valid `R`.
 pub fn reply<R: DeserializeOwned>(body: &[u8]) -> Result<R, CallError> {
     msgpack::from_slice(body).map_err(|error| CallError::Undecodable(error.to_string()))
 }
 
-/// A whole answer.
+/// Encodes a response, header and body.
 pub fn response(request: &RequestHeader, called: &Called) -> Result<Vec<u8>, msgpack::Error> {
     let method = &request.service_method;
     let (error, body) = match called {
@@ -110,7 +111,7 @@ pub fn response(request: &RequestHeader, called: &Called) -> Result<Vec<u8>, msg
     Ok(out)
 }
 
-/// What a call of an unknown method is told.
+/// Returns net/rpc's error message for an unknown method.
 fn unknown(method: &str) -> String {
     const SERVICES: [&str; 16] = [
         "ACL",
@@ -138,13 +139,13 @@ fn unknown(method: &str) -> String {
     format!("rpc: can't find {what} {method}")
 }
 
-/// How long a value may take to arrive: this time, and more for what has arrived.
+/// Base timeout for receiving one value. It is extended as bytes arrive.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Bytes that earn a second more.
+/// Each time this many bytes arrive, the timeout is extended by one second.
 const PACE: usize = 64 << 10;
 
-/// Finds the end of a value whose bytes arrive bit by bit; looks at no byte twice.
+/// Incrementally finds the end of a msgpack value without rescanning any byte.
 #[derive(Default)]
 struct Scanner {
     at: usize,
@@ -156,12 +157,13 @@ struct Scanner {
 }
 
 impl Scanner {
-    /// Where the text that is being read will end.
+    /// Returns the declared end offset of the string being read.
     fn claimed(&self) -> usize {
         self.at.saturating_add(usize::try_from(self.skip).unwrap_or(usize::MAX))
     }
 
-    /// The length of the value if all of it is in `bytes`, which only grows between calls.
+    /// Returns the length of the value once `bytes` contains all of it. `bytes` may only grow
+    /// between calls.
     fn scan(&mut self, bytes: &[u8]) -> Result<Option<usize>, msgpack::Error> {
         loop {
             let there = (bytes.len() - self.at) as u64;
@@ -202,43 +204,44 @@ impl Scanner {
     }
 }
 
-/// Reads whole values from a stream, and keeps what came beyond them.
+/// Reads complete msgpack values from a stream and buffers any trailing bytes.
 #[derive(Default)]
 pub struct ValueReader {
     buffer: BytesMut,
-    /// What a stream of somebody who is not trusted may hold; its values must also arrive at some pace.
+    /// Memory reservation for an untrusted peer. If set, values must also arrive at a minimum rate.
     share: Option<Share>,
     patience: Duration,
 }
 
 impl ValueReader {
-    /// A reader of what others send, within a budget.
+    /// Creates a reader for an untrusted peer, limited by a budget.
     pub fn within(share: Share) -> ValueReader {
         ValueReader { buffer: BytesMut::new(), share: Some(share), patience: PATIENCE }
     }
 
-    /// Holds the bytes of an answer until the next request is read.
+    /// Charges `bytes` of a response to the budget until the next request is read.
     ///
     /// # Errors
-    /// `InvalidData` when the budget has not so many.
+    /// Returns `InvalidData` if the budget is exhausted.
     pub fn hold(&mut self, bytes: usize) -> io::Result<()> {
         let fits = self.share.as_mut().is_none_or(|share| share.grow(bytes));
         if fits { Ok(()) } else { Err(over_budget()) }
     }
 
-    /// The next value's bytes; `None` when the stream ends before its first byte.
+    /// Reads the next value's bytes. Returns `None` if the stream ends before its first byte.
     ///
     /// # Errors
-    /// The stream's, `InvalidData` for a value that is nested too deep or longer than `limit`, `UnexpectedEof` inside a value.
+    /// Returns the stream's I/O error, `InvalidData` if the value is nested too deeply or longer
+    /// than `limit`, or `UnexpectedEof` if the stream ends inside a value.
     pub async fn value<R: AsyncRead + Unpin>(&mut self, stream: &mut R, limit: usize) -> io::Result<Option<Bytes>> {
         let mut scanner = Scanner::default();
         let mut started = (!self.buffer.is_empty()).then(Instant::now);
         loop {
             let end = scanner.scan(&self.buffer).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
-            // a text is refused for the length that it claims, before it has come
+            // Reject a string by its declared length, before it arrives.
             if end.unwrap_or_else(|| self.buffer.len().max(scanner.claimed())) > limit {
                 limits::RPC_REQUEST_BYTES.exceeded();
-                return Err(io::Error::new(ErrorKind::InvalidData, format!("a message above {limit} bytes")));
+                return Err(io::Error::new(ErrorKind::InvalidData, format!("message exceeds {limit} bytes")));
             }
             if let Some(end) = end {
                 return Ok(Some(self.buffer.split_to(end).freeze()));
@@ -263,10 +266,11 @@ impl ValueReader {
         }
     }
 
-    /// The next request: its header and its body, which may be as long as `limit` says of the method.
+    /// Reads the next request's header and body. `limit` returns the maximum body size for a
+    /// method.
     ///
     /// # Errors
-    /// Those of [`ValueReader::value`], and `InvalidData` for a header that is none.
+    /// Returns the errors of [`ValueReader::value`], or `InvalidData` if the header is malformed.
     pub async fn request<R: AsyncRead + Unpin>(
         &mut self,
         stream: &mut R,
@@ -279,10 +283,10 @@ impl ValueReader {
         Ok(Some((header, body)))
     }
 
-    /// The next answer: its header and its body.
+    /// Reads the next response's header and body.
     ///
     /// # Errors
-    /// Those of [`ValueReader::value`], and `InvalidData` for a header that is none.
+    /// Returns the errors of [`ValueReader::value`], or `InvalidData` if the header is malformed.
     pub async fn response<R: AsyncRead + Unpin>(
         &mut self,
         stream: &mut R,
@@ -294,12 +298,12 @@ impl ValueReader {
         Ok((header, body))
     }
 
-    /// Bytes that came beyond the last value.
+    /// Returns the buffered bytes that follow the last value.
     pub fn rest(self) -> BytesMut {
         self.buffer
     }
 
-    /// Nothing came beyond the last value.
+    /// Returns whether no bytes are buffered after the last value.
     pub fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }
@@ -309,14 +313,14 @@ impl ValueReader {
             self.buffer = BytesMut::new();
         }
         if let Some(share) = &mut self.share {
-            // what is not more than is held always fits
+            // Shrinking a reservation always succeeds.
             share.resize(self.buffer.len());
         }
     }
 }
 
 fn over_budget() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "the requests and answers of this session hold too many bytes")
+    io::Error::new(ErrorKind::InvalidData, "session exceeded its memory budget for requests and responses")
 }
 
 fn too_slow() -> io::Error {
@@ -326,7 +330,7 @@ fn too_slow() -> io::Error {
 
 fn decode_header<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> io::Result<T> {
     if !matches!(bytes.first(), Some(0x80..=0x8f | 0xde | 0xdf)) {
-        return Err(io::Error::new(ErrorKind::InvalidData, "a header that is no map"));
+        return Err(io::Error::new(ErrorKind::InvalidData, "header is not a map"));
     }
     msgpack::from_slice(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
 }
@@ -348,12 +352,12 @@ mod tests {
         for len in [10, 3 * FREE, 3 * FREE] {
             let bytes = [&[0x80][..], &text(len)].concat();
             let (_, body) = reader.request(&mut &bytes[..], |_| 1 << 30).await.expect("it fits").expect("a request");
-            assert_eq!(body.len(), len + 5, "what is done is given back");
+            assert_eq!(body.len(), len + 5, "completed requests release their reservation");
         }
-        assert!(reader.hold(2 * FREE).is_err(), "the answer comes beside the request");
+        assert!(reader.hold(2 * FREE).is_err(), "the response counts in addition to the request");
         let bytes = [&[0x80][..], &text(5 * FREE)].concat();
         let error = reader.request(&mut &bytes[..], |_| 1 << 30).await.expect_err("too much");
-        assert_eq!(error.to_string(), "the requests and answers of this session hold too many bytes");
+        assert_eq!(error.to_string(), "session exceeded its memory budget for requests and responses");
     }
 
     #[tokio::test]
@@ -361,7 +365,7 @@ mod tests {
         let (mut here, mut there) = duplex(100);
         let mut reader = ValueReader { patience: Duration::from_millis(300), ..reader(1 << 20) };
         let idle = tokio::time::timeout(Duration::from_millis(400), reader.value(&mut here, 100)).await;
-        assert!(idle.is_err(), "the first byte may come whenever it likes");
+        assert!(idle.is_err(), "there is no deadline before the first byte");
         let slow = tokio::spawn(async move {
             for byte in [0x93, 1, 2].into_iter().chain(std::iter::repeat(0x91)) {
                 if there.write_all(&[byte]).await.is_err() {

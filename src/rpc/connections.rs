@@ -1,4 +1,4 @@
-//! The pool of sessions to other servers.
+//! Connection pool: one yamux session per remote server.
 
 use super::codec::{self, ValueReader};
 use super::error::{CallError, io_text};
@@ -23,10 +23,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tribune_env::net::TcpStream;
 
-/// Longest body of an answer.
+/// Maximum size of a response body, in bytes.
 const REPLY_LIMIT: usize = 1 << 30;
 
-/// How long a session stays open after it cannot be found any more.
+/// How long a session stays open after its removal from the pool.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Settings of the pool.
@@ -36,13 +36,13 @@ pub struct ConnectionSettings {
     pub idle_streams: usize,
     /// A session without calls is closed after this: 127 s on client agents, 120 s on servers.
     pub idle_limit: Duration,
-    /// Longest dial.
+    /// Timeout for establishing a connection.
     pub dial_timeout: Duration,
-    /// Source address of connections, if a certain one is wanted.
+    /// Source address to bind, if any.
     pub source: Option<IpAddr>,
-    /// Wraps connections.
+    /// Transport security applied to new connections.
     pub security: Arc<dyn Security>,
-    /// The way to other datacenters, if they are not reached directly.
+    /// Mesh gateways for reaching other datacenters; `None` dials them directly.
     pub gateways: Option<Arc<Gateways>>,
 }
 
@@ -59,14 +59,14 @@ impl Default for ConnectionSettings {
     }
 }
 
-/// A server port to call.
+/// The RPC endpoint of a server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Destination {
-    /// Where it is.
+    /// Address of the RPC port.
     pub address: SocketAddr,
-    /// The datacenter that a certificate must prove; none for the own one.
+    /// The datacenter that the server's certificate must name; `None` for the local one.
     pub datacenter: Option<Arc<str>>,
-    /// Name of the server, by which gateways know it; none in the own datacenter.
+    /// Node name that mesh gateways route by; `None` in the local datacenter.
     pub node: Option<Arc<str>>,
 }
 
@@ -76,7 +76,8 @@ impl From<SocketAddr> for Destination {
     }
 }
 
-/// Connections to servers: one multiplexed session per address, whose streams serve one call after another.
+/// Connection pool with one multiplexed session per address. Streams are reused for sequential
+/// calls.
 #[derive(Clone)]
 pub struct Connections(Arc<Inner>);
 
@@ -88,7 +89,7 @@ struct Inner {
     next_seq: AtomicU64,
 }
 
-/// What there is for an address.
+/// Pool entry for one destination.
 enum Slot {
     Ready(Arc<Pooled>),
     Dialing(watch::Receiver<Option<Dialed>>),
@@ -104,7 +105,7 @@ struct Pooled {
     used: Mutex<Instant>,
 }
 
-/// A call under way.
+/// Guard that counts a call as in flight.
 struct Using(Arc<Pooled>);
 
 impl Using {
@@ -122,7 +123,7 @@ impl Drop for Using {
 }
 
 impl Pooled {
-    /// An idle stream, or a new one.
+    /// Returns an idle stream or opens a new one.
     async fn stream(&self) -> Result<(Stream, ValueReader), CallError> {
         loop {
             let Some((stream, reader)) = self.idle.lock().pop() else { break };
@@ -141,7 +142,7 @@ impl Pooled {
         stream.write_all(request).await.map_err(broken)?;
         let (header, body) = reader.response(&mut stream, REPLY_LIMIT).await.map_err(broken)?;
         if header.seq != seq {
-            return Err(CallError::Broken(format!("answer to request {} instead of {seq}", header.seq)));
+            return Err(CallError::Broken(format!("received response to request {} instead of {seq}", header.seq)));
         }
         if !header.error.is_empty() {
             stream.finish();
@@ -156,7 +157,7 @@ impl Pooled {
         Ok(body)
     }
 
-    /// Completes when there was no call for `limit`.
+    /// Completes once the session has been idle for `limit`.
     async fn unused(&self, limit: Duration) {
         loop {
             sleep_until(Instant::now() + limit / 16).await;
@@ -168,7 +169,7 @@ impl Pooled {
 }
 
 impl Connections {
-    /// An empty pool; sessions are made by calls.
+    /// Creates an empty pool. Sessions are opened on demand.
     pub fn new(settings: ConnectionSettings) -> Connections {
         Connections(Arc::new(Inner {
             settings,
@@ -194,7 +195,7 @@ impl Connections {
         codec::reply(&body)
     }
 
-    /// The same for an encoded request and an encoded reply.
+    /// Calls a method with an already encoded body and returns the encoded reply.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -234,7 +235,7 @@ impl Connections {
         })
     }
 
-    /// The session to a server, which may have to be made; only one caller makes it, the others wait.
+    /// Returns the session to a server, dialing if needed. Concurrent callers share one dial.
     async fn session(&self, to: &Destination) -> Result<Arc<Pooled>, CallError> {
         if self.0.closed.load(Relaxed) {
             return Err(CallError::Closed);
@@ -262,11 +263,11 @@ impl Connections {
         }
     }
 
-    /// Makes a snapshot exchange on a connection of its own; `archive` is sent for a restore. Returns the answer without an
-    /// error text and, after a save, the archive that follows it.
+    /// Runs a snapshot RPC on a dedicated connection. `archive` is sent for a restore. Returns the
+    /// successful response and, for a save, the archive that follows it.
     ///
     /// # Errors
-    /// See [`CallError`]; the refusal of the other side is [`CallError::Remote`].
+    /// See [`CallError`]. An error from the server is returned as [`CallError::Remote`].
     pub async fn snapshot(
         &self,
         to: impl Into<Destination>,
@@ -280,7 +281,7 @@ impl Connections {
         snapshot::call(stream, request, archive).await
     }
 
-    /// Closes the session to a server of this datacenter that is gone.
+    /// Closes the session to a server that has left the local datacenter.
     pub fn forget(&self, to: SocketAddr) {
         if let Some(Slot::Ready(pooled)) = self.0.sessions.lock().remove(&Destination::from(to)) {
             pooled.session.close();
@@ -303,7 +304,8 @@ impl Inner {
         }
     }
 
-    /// New calls get a new session; the old one ends when its last call has.
+    /// Removes a session from the pool. New calls dial again; the old session closes after its last
+    /// call.
     fn discard(&self, to: &Destination, broken: &Arc<Pooled>) {
         let mut sessions = self.sessions.lock();
         if matches!(sessions.get(to), Some(Slot::Ready(pooled)) if Arc::ptr_eq(pooled, broken)) {
@@ -318,7 +320,7 @@ impl Drop for Inner {
     }
 }
 
-/// Dials, announces the session, and drives it to its end.
+/// Dials, publishes the session in the pool and drives it until it ends.
 async fn make_session(
     pool: Weak<Inner>,
     settings: ConnectionSettings,
@@ -366,7 +368,8 @@ async fn make_session(
     }
 }
 
-/// Completes when a session may be closed: it was unused for `limit`, nobody can find it any more, and nobody uses it.
+/// Completes when a session can be closed: it was idle for `limit`, was removed from the pool, and
+/// has no calls in flight.
 async fn retire(pool: &Weak<Inner>, to: &Destination, pooled: &Arc<Pooled>, limit: Duration) {
     pooled.unused(limit).await;
     if let Some(pool) = pool.upgrade() {
@@ -375,7 +378,7 @@ async fn retire(pool: &Weak<Inner>, to: &Destination, pooled: &Arc<Pooled>, limi
     pooled.unused(LINGER).await;
 }
 
-/// Connects for a protocol and announces it; the error is in the words of the reference.
+/// Connects and sends the protocol's type byte. Error messages match Consul's.
 fn open<'a>(
     settings: &'a ConnectionSettings,
     to: &'a Destination,
@@ -396,7 +399,7 @@ fn open<'a>(
     })
 }
 
-/// Connects; the error is in the words of the reference.
+/// Dials a server. Error messages match Consul's.
 pub(super) fn dial<'a>(
     settings: &'a ConnectionSettings,
     destination: &'a Destination,

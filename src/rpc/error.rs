@@ -1,4 +1,4 @@
-//! Why a call to another server did not bring a reply.
+//! Errors of outgoing RPCs.
 
 use tribune_types::bounds::NOT_STORED;
 use tribune_types::error::os_text;
@@ -10,34 +10,35 @@ pub enum CallError {
     /// No connection could be made: nothing was sent.
     #[error("rpc error getting client: failed to get conn: {0}")]
     Unreachable(String),
-    /// Somebody else was making the connection, in vain: nothing was sent.
+    /// Another caller was dialing and failed: nothing was sent.
     #[error("rpc error: lead thread didn't get connection")]
     LeadFailed,
-    /// The session took no further stream: nothing was sent.
+    /// The session could not open another stream: nothing was sent.
     #[error("rpc error getting client: failed to start stream: {0}")]
     NoStream(String),
     /// This side is shutting down: nothing was sent.
     #[error("rpc error: shutdown")]
     Closed,
-    /// The connection broke or its bytes made no sense; the call may have been served.
+    /// The connection broke or sent malformed data; the call may have been served.
     #[error("rpc error making call: {0}")]
     Broken(String),
-    /// The request is larger or nested deeper than any server takes: nothing was sent.
+    /// The request exceeds the servers' size or nesting limit: nothing was sent.
     #[error("{NOT_STORED}{0}")]
     Refused(String),
-    /// The reply is of another shape.
+    /// The reply could not be decoded.
     #[error("rpc error making call: {0}")]
     Undecodable(String),
-    /// No answer in time; the call may have been served.
+    /// No response arrived in time; the call may have been served.
     #[error("rpc error making call: i/o deadline reached")]
     Timeout,
-    /// The method's own refusal.
+    /// The method returned an error.
     #[error("rpc error making call: {0}")]
     Remote(String),
 }
 
 impl CallError {
-    /// Whether another attempt is safe: always when nothing was sent or applied, after a broken connection only for a read.
+    /// Returns whether a retry is safe: always if nothing was sent or applied, and after a broken
+    /// connection only for a read.
     pub fn is_retryable(&self, read: bool) -> bool {
         match self {
             CallError::Unreachable(_) | CallError::LeadFailed | CallError::NoStream(_) => true,
@@ -47,7 +48,7 @@ impl CallError {
         }
     }
 
-    /// What the refusal of the other side means, or that of this side because of the request.
+    /// Classifies an error returned by the server, or a local rejection of the request.
     pub fn kind(&self) -> Option<ErrorKind> {
         match self {
             CallError::Remote(text) => ErrorKind::of_text(text),
@@ -56,13 +57,13 @@ impl CallError {
         }
     }
 
-    /// The connection is of no use any more.
+    /// Returns whether the connection must be discarded.
     pub fn is_broken(&self) -> bool {
         matches!(self, CallError::Broken(_) | CallError::NoStream(_))
     }
 }
 
-/// An I/O error in the words of the reference.
+/// Formats an I/O error as Consul does.
 pub(super) fn io_text(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::UnexpectedEof => "EOF".into(),

@@ -1,4 +1,4 @@
-//! What arrives at the server port, for `tribune_fuzzing`.
+//! Fuzz targets for input to the RPC port, used by `tribune_fuzzing`.
 
 use super::auto_config::{AutoConfigRequest, AutoConfigResponse, CaRoots};
 use super::budget::{Budget, Share};
@@ -26,15 +26,15 @@ const BUDGET: usize = 16 << 20;
 
 const FROM: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8300);
 
-/// Runs what sets itself deadlines, which need a clock.
+/// Runs a future on a runtime with timers enabled, which deadlines need.
 fn run<F: Future>(future: F) -> F::Output {
     thread_local! {
-        static RUNTIME: Runtime = Builder::new_current_thread().enable_time().build().expect("a clock needs nothing");
+        static RUNTIME: Runtime = Builder::new_current_thread().enable_time().build().expect("failed to build runtime");
     }
     RUNTIME.with(|runtime| runtime.block_on(future))
 }
 
-/// A server that only decodes what it is asked.
+/// A service that only decodes and re-encodes requests.
 struct Decoding;
 
 impl Service for Decoding {
@@ -44,7 +44,7 @@ impl Service for Decoding {
             Some(Err(error)) => Called::Undecodable(error.to_string()),
             Some(Ok(bytes)) => {
                 let again = method::recode_args(method, &bytes).and_then(|again| again.ok());
-                assert_eq!(again.as_deref(), Some(&bytes[..]), "a request of {method} changes on its way");
+                assert_eq!(again.as_deref(), Some(&bytes[..]), "a request of {method} does not round-trip");
                 Called::Reply(bytes.into())
             }
         };
@@ -85,7 +85,7 @@ pub fn calls(data: &[u8]) {
 pub fn reply(name: &str, body: &[u8]) {
     if let Some(Ok(bytes)) = method::recode_reply(name, body) {
         let again = method::recode_reply(name, &bytes).and_then(|again| again.ok());
-        assert_eq!(again.as_deref(), Some(&bytes[..]), "a reply of {name} changes on its way");
+        assert_eq!(again.as_deref(), Some(&bytes[..]), "a reply of {name} does not round-trip");
     }
 }
 
@@ -100,17 +100,17 @@ pub fn subscribe(data: &[u8]) {
     let _ = SubscribeRequest::decode(data);
 }
 
-/// Decodes a message of `auto_config` (`request`, `response`), or what an agent keeps of it (`kept`).
+/// Decodes an `auto_config` message (`request`, `response`) or the agent's persisted copy (`kept`).
 pub fn auto_config(what: &str, data: &[u8]) {
     match what {
         "request" => drop(AutoConfigRequest::decode(data)),
         "response" => {
             let Ok(response) = AutoConfigResponse::decode(data) else { return };
-            // what the agent makes of it, and keeps
+            // Convert and persist the response as the agent does.
             let roots = response.ca_roots.as_ref().map(IndexedCaRoots::from);
             let _ = (roots.as_ref().map(CaRoots::from), response.certificate.as_ref().map(IssuedCert::from));
-            let text = serde_json::to_vec(&response).expect("texts and numbers can be written");
-            serde_json::from_slice::<AutoConfigResponse>(&text).expect("what was written is read");
+            let text = serde_json::to_vec(&response).expect("strings and numbers serialize");
+            serde_json::from_slice::<AutoConfigResponse>(&text).expect("the response round-trips");
         }
         "kept" => drop(serde_json::from_slice::<AutoConfigResponse>(data)),
         _ => {}
@@ -125,32 +125,33 @@ pub fn link(data: &[u8]) {
         let rest = stream;
         let mut messages = Messages::new(rest);
         while let Ok(Some((_, payload))) = messages.next().await {
-            assert!(payload.len() <= data.len(), "more than there is");
+            assert!(payload.len() <= data.len(), "output is longer than the input");
         }
         let mut archive = Vec::new();
         let _ = Chunks::new(rest).read_to_end(&mut archive).await;
-        assert!(archive.len() <= data.len(), "more than there is");
+        assert!(archive.len() <= data.len(), "output is longer than the input");
     };
-    read.now_or_never().expect("nothing waits");
+    read.now_or_never().expect("the input never blocks");
 }
 
-/// Drives the rules of a session.
+/// Drives the yamux session state machine.
 pub fn yamux(data: &[u8]) {
     yamux::fuzz::session(data);
 }
 
-/// Whole values of a stream, found as they arrive: the same ends as in memory, unless they are nested deeper than a stream may.
+/// Checks that the streaming scanner and the in-memory scanner find the same end of a value, unless
+/// it exceeds the streaming depth limit.
 pub fn values(data: &[u8]) {
     let mut stream = data;
     let mut reader = ValueReader::default();
-    let value = reader.value(&mut stream, data.len()).now_or_never().expect("nothing waits");
+    let value = reader.value(&mut stream, data.len()).now_or_never().expect("the input never blocks");
     let too_deep = value.as_ref().err().is_some_and(|error| error.to_string().contains("nested deeper"));
     let found = value.ok().flatten().map(|value| value.len());
     let expected = msgpack::value_len(data).ok();
-    assert!(too_deep || found == expected, "where a value ends: {found:?}, {expected:?}");
+    assert!(too_deep || found == expected, "value lengths differ: {found:?}, {expected:?}");
 }
 
-/// The message that an agent has kept, for seeds.
+/// Converts an agent's persisted response to protobuf, for the seed corpus.
 pub fn response_of(kept: &str) -> Vec<u8> {
     serde_json::from_str::<AutoConfigResponse>(kept).expect("recorded").encode_to_vec()
 }

@@ -1,5 +1,5 @@
-//! The way to servers of other datacenters through mesh gateways (`spec/rpc.md` 14): which gateway is taken, and TLS that names
-//! the server behind it.
+//! WAN federation through mesh gateways (`spec/rpc.md` 14). Selects a gateway and opens a TLS
+//! connection whose SNI names the server behind it.
 
 use super::port::prepare;
 use super::security::AnyStream;
@@ -15,21 +15,21 @@ use tribune_env::net::TcpStream;
 use tribune_tls::{Configurator, native_protocol};
 use tribune_types::Error;
 
-/// What one gateway is given to bring a connection about, before the next is tried.
+/// Timeout for connecting through one gateway before trying the next.
 const ATTEMPT: Duration = Duration::from_secs(4);
 
-/// How long a gateway that failed is tried after all others.
+/// How long a gateway that failed is ordered last.
 const AVOIDED: Duration = Duration::from_secs(30);
 
-/// Stands for any server of a datacenter.
+/// Wildcard node name that matches any server of a datacenter.
 pub const ANY_NODE: &str = "*";
 
-/// Gateways by where they are, each as `host:port`.
+/// Mesh gateway addresses, each as `host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayAddresses {
-    /// Those of this datacenter.
+    /// Gateways of the local datacenter.
     pub own: Vec<String>,
-    /// Those of the primary datacenter, as seen from others.
+    /// Gateways of the primary datacenter, as reachable from other datacenters.
     pub primary: Vec<String>,
 }
 
@@ -43,27 +43,27 @@ pub struct Gateways {
 
 #[derive(Default)]
 struct Known {
-    /// What the federation states say.
+    /// Gateways listed in the federation states.
     stated: GatewayAddresses,
-    /// Those of the primary datacenter, as the configuration has them.
+    /// Gateways of the primary datacenter from the configuration.
     configured: Vec<String>,
-    /// When a gateway failed last.
+    /// Time of each gateway's last failure.
     failed: HashMap<String, Instant>,
 }
 
 impl Gateways {
-    /// For a server of this datacenter.
+    /// Creates the dialer for a server in `datacenter`.
     pub fn new(tls: Arc<Configurator>, datacenter: &str, primary_datacenter: &str) -> Gateways {
         let (datacenter, primary_datacenter) = (datacenter.to_owned(), primary_datacenter.to_owned());
         Gateways { tls, datacenter, primary_datacenter, known: Mutex::default() }
     }
 
-    /// Servers of this datacenter are reached through gateways only.
+    /// Returns whether servers of `datacenter` must be reached through gateways.
     pub fn lead_to(&self, datacenter: &str) -> bool {
         datacenter != self.datacenter
     }
 
-    /// Takes over what the federation states say now; true when that is new.
+    /// Replaces the gateways from the federation states. Returns whether they changed.
     pub fn update(&self, stated: GatewayAddresses) -> bool {
         let mut known = self.known.lock();
         let new = known.stated != stated;
@@ -71,13 +71,14 @@ impl Gateways {
         new
     }
 
-    /// Takes over where the configuration finds gateways of the primary datacenter now.
+    /// Replaces the configured gateways of the primary datacenter.
     pub fn configure(&self, primary: Vec<String>) {
         self.known.lock().configured = primary;
     }
 
-    /// The gateways that lead to a datacenter in the order in which they are tried. The own ones know all others. Only the primary
-    /// datacenter is also asked for directly: a new datacenter has no gateways before it has heard of the primary.
+    /// Returns the gateways to try for a datacenter, in order. Local gateways can route to any
+    /// datacenter. Only the primary's gateways are also dialed directly, because a new datacenter
+    /// has no gateways until it has contacted the primary.
     fn ways(&self, datacenter: &str) -> Vec<String> {
         let mut known = self.known.lock();
         known.failed.retain(|_, at| at.elapsed() < AVOIDED);
@@ -96,10 +97,11 @@ impl Gateways {
         ways
     }
 
-    /// Connects to a server, or to [`ANY_NODE`], for the protocol with this type byte, which is not sent: the handshake names it.
+    /// Connects to a server, or to [`ANY_NODE`], for the protocol with type byte `kind`. The
+    /// protocol is negotiated by ALPN, so the byte is not sent.
     ///
     /// # Errors
-    /// Why no gateway led there.
+    /// Returns the last failure if no gateway could reach the server.
     pub fn connect<'a>(
         &'a self,
         datacenter: &'a str,

@@ -37,7 +37,7 @@ pub fn status_message(message: &str) -> &str {
 /// starts its keepalive pings only afterwards.
 ///
 /// # Errors
-/// The connection ends, or [`FIRST_BYTES_TIMEOUT`] passes.
+/// Returns an error if the connection ends or [`FIRST_BYTES_TIMEOUT`] expires.
 pub async fn await_preface<S>(mut stream: S) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -51,7 +51,7 @@ where
 /// Runs `read`, which receives the first message of a call, within [`FIRST_BYTES_TIMEOUT`].
 ///
 /// # Errors
-/// `DEADLINE_EXCEEDED`, or the error of `read`.
+/// Returns `DEADLINE_EXCEEDED` on timeout, or the error of `read`.
 pub async fn first_message<T>(read: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let read = timeout(FIRST_BYTES_TIMEOUT, read).await;
     read.map_err(|_| Status::deadline_exceeded("the request did not arrive in time"))?
@@ -60,7 +60,7 @@ pub async fn first_message<T>(read: impl Future<Output = Result<T, Status>>) -> 
 /// Buffers the body of a call that takes one message.
 ///
 /// # Errors
-/// The message is longer than `max_bytes`, arrives too slowly, or is cut off.
+/// Returns an error if the message is longer than `max_bytes`, arrives too slowly, or is truncated.
 pub async fn read_request(request: Request<Incoming>, max_bytes: usize) -> Result<Request<Full<Bytes>>, Status> {
     let (head, mut incoming) = request.into_parts();
     let body = first_message(async move {
@@ -95,7 +95,8 @@ impl ValueLimit {
     /// Counts the values of a message without allocating, then decodes it.
     ///
     /// # Errors
-    /// `RESOURCE_EXHAUSTED` for too many values, `INVALID_ARGUMENT` for a malformed message.
+    /// Returns `RESOURCE_EXHAUSTED` for too many values and `INVALID_ARGUMENT` for a malformed
+    /// message.
     pub fn decode<M: Message + Default>(self, message: &[u8]) -> Result<M, Status> {
         self.count(message, self.nested, &mut 0)?;
         M::decode(message).map_err(malformed)

@@ -1,4 +1,5 @@
-//! Calls of an agent that has no certificate yet: one connection with type byte 7 for each (`spec/rpc.md` 13).
+//! Auto-encrypt and auto-config RPCs from an agent that has no certificate yet. Each call uses its
+//! own connection with type byte 7 (`spec/rpc.md` 13).
 
 use super::codec::{self, ValueReader};
 use super::connections::{ConnectionSettings, Destination, dial};
@@ -12,24 +13,24 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use tribune_tls::Configurator;
 
-/// Longest answer.
+/// Maximum size of a response body, in bytes.
 const REPLY_LIMIT: usize = 4 << 20;
 
-/// Longest wait for one.
+/// Timeout for sending the request and receiving the response.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Asks servers for what a new agent needs.
+/// RPC client that a new agent uses to obtain its certificate and configuration.
 pub struct Joining {
     settings: ConnectionSettings,
 }
 
 impl Joining {
-    /// With the TLS of an agent, from this address if a certain one is wanted.
+    /// Creates a client with the agent's TLS configuration and an optional source address.
     pub fn new(tls: Arc<Configurator>, source: Option<IpAddr>) -> Joining {
         Joining { settings: ConnectionSettings { source, security: Arc::new(Asking::new(tls)), ..Default::default() } }
     }
 
-    /// Calls a method that is there for those without a certificate.
+    /// Calls a method that does not require a client certificate.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -1,9 +1,10 @@
-//! The server port: framing, multiplexing, connection pools, the link between servers, snapshots, event streams
-//! (`spec/rpc.md`).
+//! Server RPC: framing, yamux multiplexing, connection pooling, the Raft transport, snapshots and
+//! event streaming (`spec/rpc.md`).
 //!
-//! Serving: [`listen`] binds the port, [`Port::serve`] hands what arrives to a [`Service`]. Calling: [`Connections`] keeps one
-//! multiplexed session per server, [`Servers`] chooses a server and repeats a call where that is safe, [`RaftLinks`] carries
-//! the consensus between servers. What TLS does to a connection stands behind [`Security`].
+//! On the server side, [`listen`] binds the RPC port and [`Port::serve`] dispatches requests to a
+//! [`Service`]. On the client side, [`Connections`] keeps one multiplexed session per server,
+//! [`Servers`] selects a server and retries calls when that is safe, and [`RaftLinks`] carries Raft
+//! messages between servers. TLS is plugged in through [`Security`].
 
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]

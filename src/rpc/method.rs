@@ -1,6 +1,8 @@
-//! The table of server methods: one row gives a method its wire name, its request and its reply (`spec/rpc.md` 10).
+//! The RPC method table. Each row defines a method's wire name, request type and reply type
+//! (`spec/rpc.md` 10).
 //!
-//! A row is a marker type; `server` gives it a handler, and every door (HTTP, DNS, the wire) calls it through the marker.
+//! A row generates a marker type. The `server` crate implements a handler for it, and every
+//! listener (HTTP, DNS, RPC) calls the method through the marker.
 
 use super::auto_config::Protobuf;
 use serde::Serialize;
@@ -220,7 +222,7 @@ methods! {
     AutoEncryptSign = "AutoEncrypt.Sign": CaSignRequest => SignedResponse;
 }
 
-/// Methods whose requests may be long: values of keys, and ids of everything that a datacenter copies.
+/// Methods that accept large requests: KV values, and the ID lists used by ACL replication.
 const LONG: [&str; 6] = [
     KvsApply::NAME,
     TxnApply::NAME,
@@ -230,7 +232,7 @@ const LONG: [&str; 6] = [
     AclRoleBatchRead::NAME,
 ];
 
-/// Longest body of a request of this method.
+/// Returns the maximum request body size of a method, in bytes.
 pub fn request_limit(method: &str) -> usize {
     if LONG.contains(&method) { super::serve::REQUEST_LIMIT } else { REQUEST_BYTES }
 }
@@ -248,7 +250,8 @@ pub const READ_EXPANSION: usize = 16;
 /// may hold their arguments at the same time.
 ///
 /// # Errors
-/// The body is not a request of this method, or it expands to more than its budget.
+/// Returns an error if the body is not a request of this method, or expands to more than its
+/// budget.
 pub fn decode_request<M: Method>(body: &[u8], read: bool) -> Result<M::Args, msgpack::Error> {
     let mut budget = WRITE_BUDGET_BYTES + body.len();
     if read && !LONG.contains(&M::NAME) {
@@ -261,7 +264,7 @@ pub fn decode_request<M: Method>(body: &[u8], read: bool) -> Result<M::Args, msg
     })
 }
 
-/// What became of bytes that were decoded and encoded again.
+/// The result of decoding a message and encoding it again.
 pub type Recoded = std::result::Result<Vec<u8>, msgpack::Error>;
 
 fn recode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Recoded {

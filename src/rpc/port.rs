@@ -1,4 +1,4 @@
-//! The listener: who may connect, and which protocol the first byte chooses (`spec/rpc.md` 1).
+//! The RPC listener: connection limits, and protocol selection by the first byte (`spec/rpc.md` 1).
 
 use super::budget::{Budget, FREE_STREAMS, PORT_BYTES, PORT_STREAMS, Share};
 use super::security::{Accepted, AnyStream, Plain, Security, Trust};
@@ -21,27 +21,27 @@ use tribune_types::address_slots::AddressSlots;
 
 /// One stream of requests on the connection itself.
 pub(super) const SINGLE: u8 = 0;
-/// A session of many streams.
+/// A yamux session.
 pub(super) const MULTI: u8 = 4;
 /// One snapshot exchange.
 pub(super) const SNAPSHOT: u8 = 5;
 /// HTTP/2 with event streams.
 const GRPC: u8 = 8;
-/// Messages between our servers; the reference closes such a connection.
+/// Raft link between Tribune servers. Consul closes such a connection.
 pub(super) const RAFT_LINK: u8 = 16;
 
-/// Packets of the pool of all servers, from behind a gateway.
+/// WAN gossip packets that arrive through a mesh gateway.
 const GOSSIP_PACKETS: u8 = tribune_tls::GOSSIP_PACKETS;
-/// A stream of that pool, from behind a gateway.
+/// A WAN gossip stream that arrives through a mesh gateway.
 const GOSSIP_STREAM: u8 = tribune_tls::GOSSIP_STREAM;
 
-/// Pause after a failed accept, which is mostly a lack of descriptors.
+/// Backoff after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Longer than any connection lives.
+/// A timeout that effectively never expires.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Silence before a probe, and between probes.
+/// Idle time before the first TCP keepalive probe, and the interval between probes.
 const PROBE_AFTER: Duration = Duration::from_secs(15);
 
 static ACCEPTED: Counter = Counter::new("rpc.accept_conn");
@@ -49,7 +49,8 @@ static ACCEPTED: Counter = Counter::new("rpc.accept_conn");
 /// Limits of the port; 0 connections means no limit.
 #[derive(Clone, Debug)]
 pub struct PortLimits {
-    /// Time until the type byte and, for TLS, the handshake must be complete (`limits.rpc_handshake_timeout`); 0 for ever.
+    /// Timeout for the type byte and the TLS handshake (`limits.rpc_handshake_timeout`); 0 disables
+    /// it.
     pub handshake_timeout: Duration,
     /// Connections per source address (`limits.rpc_max_conns_per_client`); [`Port::max_conns_per_client`] changes it.
     pub max_conns_per_client: usize,
@@ -63,7 +64,7 @@ impl Default for PortLimits {
     }
 }
 
-/// A bound server port.
+/// A bound RPC listener.
 pub struct Port {
     listener: TcpListener,
     limits: PortLimits,
@@ -74,7 +75,7 @@ pub struct Port {
 /// Binds the port.
 ///
 /// # Errors
-/// The address cannot be bound.
+/// Returns an error if the address cannot be bound.
 pub fn listen(address: SocketAddr, limits: PortLimits) -> BoxFuture<'static, io::Result<Port>> {
     Box::pin(async move {
         let listener = TcpListener::bind(address)?;
@@ -84,18 +85,18 @@ pub fn listen(address: SocketAddr, limits: PortLimits) -> BoxFuture<'static, io:
 }
 
 impl Port {
-    /// The same port with wrapped connections.
+    /// Sets the transport security for accepted connections.
     pub fn with_security(mut self, security: Arc<dyn Security>) -> Port {
         self.security = security;
         self
     }
 
-    /// The bound address.
+    /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.listener.local_addr().expect("a bound listener has an address")
     }
 
-    /// The limit of connections per source address, to change while the port is served.
+    /// Returns a handle for changing the per-address connection limit at runtime.
     pub fn max_conns_per_client(&self) -> Arc<AtomicUsize> {
         self.max_conns_per_client.clone()
     }
@@ -153,7 +154,7 @@ impl Port {
     }
 }
 
-/// What all connections share.
+/// State shared by all connections.
 struct ConnectionContext {
     limits: PortLimits,
     max_conns_per_client: Arc<AtomicUsize>,
@@ -161,7 +162,7 @@ struct ConnectionContext {
     service: Arc<dyn Service>,
     events: Arc<subscribe::Streams>,
     budget: Arc<Budget>,
-    /// Streams of all sessions and of all connections with event streams.
+    /// Stream budget of all yamux sessions and gRPC connections.
     streams: Arc<Budget>,
 }
 
@@ -209,7 +210,7 @@ async fn serve_protocol(context: &ConnectionContext, kind: u8, stream: AnyStream
     }
 }
 
-/// Reads the first byte and lets TLS have its turn.
+/// Reads the first byte and performs the TLS handshake if it announces one.
 async fn handshake(
     context: &ConnectionContext,
     mut stream: TcpStream,
@@ -219,7 +220,7 @@ async fn handshake(
     context.security.accepted(first, stream, from).await
 }
 
-/// No delay, and probes that notice a dead peer.
+/// Enables `TCP_NODELAY` and TCP keepalive.
 pub(super) fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = stream.set_keepalive(PROBE_AFTER);

@@ -1,4 +1,5 @@
-//! The one place where a connection of the server port may be wrapped before its protocol begins.
+//! Transport security hook: wraps an RPC connection, for example in TLS, before its protocol
+//! starts.
 
 use futures::future::BoxFuture;
 use std::io;
@@ -6,7 +7,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tribune_env::net::TcpStream;
 
-/// Both directions of a connection.
+/// A bidirectional byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
@@ -14,14 +15,15 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 /// A connection, plain or wrapped.
 pub type AnyStream = Box<dyn Duplex>;
 
-/// What the other side of an accepted connection may do.
+/// The privilege level of an accepted connection's peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Everything.
+    /// May use every protocol.
     Server,
-    /// All but what only servers do; with the reason.
+    /// May use all but the server-only protocols. Holds the reason why it is not trusted as a
+    /// server.
     Client(String),
-    /// Ask for a certificate, nothing else.
+    /// May only request a certificate (auto-encrypt and auto-config).
     Joining,
 }
 
@@ -29,16 +31,16 @@ pub enum Trust {
 pub struct Accepted {
     /// The type byte of its protocol.
     pub kind: u8,
-    /// The connection behind that byte.
+    /// The connection, positioned after the type byte.
     pub stream: AnyStream,
-    /// What its other side may do.
+    /// The peer's privilege level.
     pub trust: Trust,
 }
 
 /// Wraps connections (`spec/rpc.md` 2).
 pub trait Security: Send + Sync + 'static {
-    /// Prepares a connection that was dialed to a server of `datacenter` (the own one if empty); the type byte of the
-    /// protocol comes next.
+    /// Secures an outgoing connection to a server of `datacenter` (the local one if empty). The
+    /// caller then sends the protocol's type byte.
     fn dialed<'a>(
         &'a self,
         stream: TcpStream,
@@ -46,7 +48,8 @@ pub trait Security: Send + Sync + 'static {
         datacenter: &'a str,
     ) -> BoxFuture<'a, io::Result<AnyStream>>;
 
-    /// Takes an accepted connection whose first byte was read. `None` closes it without a word.
+    /// Secures an accepted connection whose first byte has been read. Returning `None` closes it
+    /// silently.
     fn accepted<'a>(
         &'a self,
         first: u8,
@@ -55,7 +58,8 @@ pub trait Security: Send + Sync + 'static {
     ) -> BoxFuture<'a, io::Result<Option<Accepted>>>;
 }
 
-/// First bytes that announce TLS: an upgrade (3), one without a client certificate (7), and a TLS record itself.
+/// Returns whether a first byte announces TLS: an upgrade (3), TLS without a client certificate
+/// (7), or a TLS record.
 pub(super) fn announces_tls(first: u8) -> bool {
     matches!(first, 3 | 7 | 20..)
 }

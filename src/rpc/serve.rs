@@ -17,16 +17,16 @@ use tokio::time::timeout;
 use tribune_telemetry::limits;
 use tribune_telemetry::metrics::Counter;
 
-/// Longest body of a request whose method is known for long ones.
+/// Maximum request body size of the methods that accept large requests.
 pub const REQUEST_LIMIT: usize = 64 << 20;
 
-/// Longest request of somebody whom nobody knows yet.
+/// Maximum request size from an unauthenticated agent.
 const JOINING_LIMIT: usize = 256 << 10;
 
-/// How long such a connection may take in all.
+/// Maximum lifetime of a connection from an unauthenticated agent.
 pub const JOINING_TIME: Duration = Duration::from_secs(60);
 
-/// Methods of those who have no certificate yet; nobody else can call them.
+/// Methods for agents that have no certificate yet. They are unavailable on other connections.
 const JOINING: [&str; 2] = ["AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"];
 
 static REQUEST_ERROR: Counter = Counter::new("rpc.request_error");
@@ -69,7 +69,7 @@ where
     report(from, requests(io, std::future::pending(), &**service, from, share, false).await);
 }
 
-/// Serves a connection of someone who has no certificate yet, for at most this time.
+/// Serves a connection from an agent that has no certificate yet, for at most `limit`.
 pub async fn joining<T>(io: T, service: &Arc<dyn Service>, from: SocketAddr, budget: &Arc<Budget>, limit: Duration)
 where
     T: AsyncRead + AsyncWrite + Send + Unpin,
@@ -82,7 +82,7 @@ where
     }
 }
 
-/// Says what was wrong with a stream; ends of connections are no news.
+/// Logs protocol errors on a stream. Closed connections are not logged.
 fn report(from: SocketAddr, served: io::Result<()>) {
     if let Err(error) = served
         && matches!(error.kind(), ErrorKind::InvalidData)
@@ -111,7 +111,7 @@ where
         let (header, body) = match reader.request(&mut stream, &limit).await {
             Ok(Some(request)) => request,
             Ok(None) => break,
-            // without a farewell: a peer that is still writing learns only from a reset that nobody reads
+            // Skip the graceful shutdown: only a reset stops a peer that is still writing.
             Err(error) => return Err(error),
         };
         let half_closed = futures::poll!(&mut gone).is_ready();

@@ -1,4 +1,4 @@
-//! The servers of one datacenter: who gets the next call, and when a call is repeated (`spec/rpc.md` 8).
+//! Server selection, retries and rate limiting for RPCs to one datacenter (`spec/rpc.md` 8).
 
 use super::bucket::Bucket;
 use super::codec;
@@ -20,24 +20,24 @@ use tribune_types::cluster::Empty;
 use tribune_types::requests::Request;
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
-/// Wait of a blocking read that names none, and the longest.
+/// Default and maximum wait time of a blocking query.
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
-/// Longest pause between two attempts: what waits for a server is answered that soon after it is back.
+/// Maximum backoff between attempts, which bounds the delay after a server recovers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Least time between rebalances, and the random part on top.
+/// Minimum interval between rebalances, and the jitter added to it.
 const REBALANCE: Duration = Duration::from_secs(120);
 const REBALANCE_SPREAD: Duration = Duration::from_secs(60);
 
-/// Time that each node adds between rebalances, so that all nodes together make 64 a second.
+/// Rebalance interval per node, which limits all nodes together to 64 rebalances per second.
 const REBALANCE_PER_NODE: Duration = Duration::from_nanos(15_625_000);
 
 static CALLS: Counter = Counter::new("client.rpc");
 static EXCEEDED: Counter = Counter::new("client.rpc.exceeded");
 
-/// A server as gossip knows it.
+/// A server discovered through gossip.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerAddress {
     /// Node name; unique in the list.
@@ -46,20 +46,20 @@ pub struct ServerAddress {
     pub id: String,
     /// Datacenter.
     pub datacenter: String,
-    /// Address of the server port.
+    /// Address of the RPC port.
     pub address: SocketAddr,
 }
 
-/// How calls are made.
+/// Timeouts and rate limits of outgoing RPCs.
 #[derive(Clone, Debug)]
 pub struct CallSettings {
-    /// How long a call is repeated (`performance.rpc_hold_timeout`).
+    /// How long a call is retried (`performance.rpc_hold_timeout`).
     pub hold: Duration,
-    /// Longest wait for an answer of a call that does not block (`limits.rpc_client_timeout`).
+    /// Response timeout of a non-blocking call (`limits.rpc_client_timeout`).
     pub timeout: Duration,
     /// Calls per second (`limits.rpc_rate`); infinite or not positive for no limit.
     pub rate: f64,
-    /// Calls at once above the rate (`limits.rpc_max_burst`).
+    /// Burst size of the rate limiter (`limits.rpc_max_burst`).
     pub burst: usize,
 }
 
@@ -75,7 +75,7 @@ impl Default for CallSettings {
 }
 
 impl CallSettings {
-    /// How long a read wants to wait for a change; zero for one that does not wait.
+    /// Returns the wait time of a blocking query, or zero for a non-blocking read.
     pub fn wait(options: &QueryOptions) -> Duration {
         match options.max_query_time.to_std() {
             _ if options.min_query_index == 0 => Duration::ZERO,
@@ -84,25 +84,26 @@ impl CallSettings {
         }
     }
 
-    /// How long a read may block on the server's side; zero for one that does not block and for a write.
+    /// Returns how long the server may block, including jitter. Zero for non-blocking reads and
+    /// writes.
     pub fn blocking(&self, options: Option<&QueryOptions>) -> Duration {
         let wait = options.map_or(Duration::ZERO, CallSettings::wait);
         wait + wait / 16
     }
 
-    /// These with a full bucket.
+    /// Pairs the settings with a full token bucket.
     fn pace(self) -> (Arc<CallSettings>, Bucket) {
         let bucket = Bucket::full(self.burst as f64, Instant::now());
         (Arc::new(self), bucket)
     }
 
-    /// Longest wait for an answer.
+    /// Returns the response timeout of a call that may block for `blocking`.
     pub fn answer_timeout(&self, blocking: Duration) -> Duration {
         if blocking.is_zero() { self.timeout } else { blocking + self.hold }
     }
 }
 
-/// Spaces the attempts of a call that is repeated (`spec/semantics.md` 11.2).
+/// Exponential backoff with jitter for RPC retries (`spec/semantics.md` 11.2).
 #[derive(Debug)]
 pub struct Retry {
     start: Instant,
@@ -113,12 +114,13 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// Attempts for the hold time, and for the time that the call itself may block.
+    /// Allows retries for the hold time plus the time that the call itself may block.
     pub fn new(hold: Duration, blocking: Duration) -> Retry {
         Retry { start: Instant::now(), hold, limit: hold + blocking, attempt: 0, previous: Duration::ZERO }
     }
 
-    /// Waits before another attempt, the last one being at the end of the time; false at once when that is over.
+    /// Sleeps before the next attempt, at most until the deadline. Returns `false` immediately if
+    /// the deadline has passed.
     pub async fn again(&mut self) -> bool {
         let left = self.limit.saturating_sub(self.start.elapsed());
         if left.is_zero() {
@@ -157,7 +159,7 @@ impl Servers {
         *self.0.pace.lock() = settings.pace();
     }
 
-    /// Adds a server at a random place, or replaces the one of the same name.
+    /// Inserts a server at a random position, or replaces the one with the same name.
     pub fn add(&self, server: ServerAddress) {
         let mut list = self.0.list.lock();
         match list.iter_mut().find(|known| known.name == server.name) {
@@ -172,7 +174,7 @@ impl Servers {
         self.0.news.send_modify(|count| *count += 1);
     }
 
-    /// Removes a server; false when it was not there.
+    /// Removes a server and returns whether it was in the list.
     pub fn remove(&self, name: &str) -> bool {
         let mut list = self.0.list.lock();
         let before = list.len();
@@ -183,17 +185,17 @@ impl Servers {
         removed
     }
 
-    /// The servers in their present order.
+    /// Returns the servers in their current order.
     pub fn list(&self) -> Vec<Arc<ServerAddress>> {
         self.0.list.lock().clone()
     }
 
-    /// How many there are.
+    /// Returns the number of known servers.
     pub fn len(&self) -> usize {
         self.0.list.lock().len()
     }
 
-    /// No server is known.
+    /// Returns whether no server is known.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -205,12 +207,12 @@ impl Servers {
         let _ = news.wait_for(|_| self.is_empty()).await;
     }
 
-    /// The server that gets the next call.
+    /// Returns the server to use for the next call.
     pub fn pick(&self) -> Option<Arc<ServerAddress>> {
         self.0.list.lock().first().cloned()
     }
 
-    /// A call to this server failed: it moves to the end if it is still the first.
+    /// Records a failed call: moves the server to the end of the list if it is still first.
     pub fn failed(&self, server: &ServerAddress) {
         let mut list = self.0.list.lock();
         if list.len() > 1 && list[0].name == server.name {
@@ -218,13 +220,13 @@ impl Servers {
         }
     }
 
-    /// The last rebalance found a server that answers, or none has been made.
+    /// Returns `false` if the last rebalance found no responsive server.
     pub fn is_online(&self) -> bool {
         !self.0.offline.load(Relaxed)
     }
 
-    /// Shuffles the list, puts the first server in it that answers `Status.Ping` at its head, and adopts that order; when
-    /// none answers the order stays.
+    /// Shuffles the list and moves the first server that responds to `Status.Ping` to the front.
+    /// Keeps the old order if none responds.
     pub fn rebalance<'a>(&'a self, connections: &'a Connections) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut order = self.list();
@@ -263,8 +265,8 @@ impl Servers {
         })
     }
 
-    /// Rebalances every few minutes, less often in large clusters; `nodes` tells how many nodes there are. Runs until
-    /// dropped.
+    /// Rebalances every few minutes, less often in large clusters. `nodes` returns the cluster
+    /// size. Runs until dropped.
     pub async fn keep_balanced(&self, connections: &Connections, nodes: impl Fn() -> usize) {
         loop {
             let scaled = REBALANCE_PER_NODE * nodes() as u32 / self.len().max(1) as u32;
@@ -277,19 +279,20 @@ impl Servers {
     /// Calls a method on the first server, and on others within the hold time where that is safe.
     ///
     /// # Errors
-    /// `No known Consul servers`, `RPC rate limit exceeded`, or the last attempt's error.
+    /// Returns `No known Consul servers`, `RPC rate limit exceeded`, or the last attempt's error.
     pub async fn call<M: Method>(&self, connections: &Connections, args: &M::Args) -> Result<M::Reply> {
         let body = codec::body::<M>(args)?;
         let reply = self.call_bytes(connections, M::NAME, &|_| Ok(body.clone()), args.query()).await?;
         Ok(codec::reply(&reply)?)
     }
 
-    /// The same for encoded requests and replies. `encode` makes the request of an attempt from the time that earlier ones have
-    /// taken: what a read has waited already it does not wait again. One without options is a write. A read that waits for a
-    /// change waits for servers as well.
+    /// Like [`Servers::call`], but with an encoded request and reply. `encode` builds each
+    /// attempt's request from the time elapsed so far, so that a blocking query does not restart
+    /// its wait. A call without `options` is a write. A blocking query also waits for a server to
+    /// become known.
     ///
     /// # Errors
-    /// As [`Servers::call`], and those of `encode`.
+    /// Returns the errors of [`Servers::call`] and of `encode`.
     pub fn call_bytes<'a>(
         &'a self,
         connections: &'a Connections,

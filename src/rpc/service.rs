@@ -1,4 +1,4 @@
-//! What a server gives to its port.
+//! The interface that a server implements to handle the RPC port.
 
 use super::security::AnyStream;
 use super::snapshot::{SnapshotReply, SnapshotRequest};
@@ -14,16 +14,16 @@ use tribune_types::{Error, Index, Result};
 /// Bytes of a snapshot archive that arrive or leave as a stream.
 pub type Archive = Box<dyn AsyncRead + Send + Unpin>;
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Called {
     /// The encoded reply.
     Reply(Bytes),
-    /// The method refused; the stream stays usable.
+    /// The method returned an error; the stream stays usable.
     Failed(Error),
     /// There is no such method; the stream ends.
     Unknown,
-    /// The request is not of the method's shape; the stream ends.
+    /// The request could not be decoded; the stream ends.
     Undecodable(String),
 }
 
@@ -36,7 +36,7 @@ pub struct HealthView {
     pub instances: Arc<IndexedCheckServiceNodes>,
 }
 
-/// A server behind its port.
+/// Handles the requests that arrive on the RPC port.
 pub trait Service: Send + Sync + 'static {
     /// Serves one call. Dropping the future abandons it: the caller is gone.
     fn call<'a>(&'a self, method: &'a str, body: Bytes, from: SocketAddr) -> BoxFuture<'a, Called>;
@@ -44,7 +44,7 @@ pub trait Service: Send + Sync + 'static {
     /// Serves one snapshot exchange. For a restore `archive` yields the archive up to its end; a save must not read it.
     ///
     /// # Errors
-    /// The refusal, which the caller reads in the answer.
+    /// An error is sent to the client in the response.
     fn snapshot<'a>(
         &'a self,
         request: SnapshotRequest,
@@ -52,33 +52,37 @@ pub trait Service: Send + Sync + 'static {
         from: SocketAddr,
     ) -> BoxFuture<'a, Result<SnapshotReply>>;
 
-    /// The consensus that serves messages of other servers; `None` while it has not started or has ended.
+    /// Returns the Raft instance that handles messages from other servers, or `None` if it is not
+    /// running.
     fn raft(&self) -> Option<Raft>;
 
-    /// Serves a connection of the pool of all servers that came through a gateway: packets, each behind its length, or one stream.
+    /// Serves a WAN gossip connection that came through a mesh gateway: length-prefixed packets, or
+    /// one stream.
     fn gossip(&self, stream: AnyStream, from: SocketAddr, packets: bool) -> BoxFuture<'_, ()> {
         let _ = (stream, from, packets);
         Box::pin(std::future::ready(()))
     }
 
-    /// Another server of the cluster has opened a link and said where it can be reached; gossip may not know it yet.
+    /// Called when another server opens a Raft link and announces its address, which gossip may not
+    /// know yet.
     fn met(&self, id: &str, address: SocketAddr) {
         let _ = (id, address);
     }
 
-    /// Lets a subscription of an event stream begin.
+    /// Decides whether to admit a new event stream subscription.
     ///
     /// # Errors
-    /// The refusal: this server has too much to do.
+    /// Returns an error if the server is overloaded.
     fn admit_subscription(&self, from: SocketAddr) -> Result<()> {
         let _ = from;
         Ok(())
     }
 
-    /// The health of one service for an event stream: like `Health.ServiceNodes` from local state, waiting while
-    /// `min_query_index` of the request is not 0 and the view's index is not above it.
+    /// Reads the health of one service for an event stream, like `Health.ServiceNodes` on local
+    /// state. Blocks while the request's `min_query_index` is nonzero and the view's index does not
+    /// exceed it.
     ///
     /// # Errors
-    /// The refusal.
+    /// Returns an error if the query fails or is denied.
     fn health<'a>(&'a self, request: ServiceRequest) -> BoxFuture<'a, Result<HealthView>>;
 }

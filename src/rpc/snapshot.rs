@@ -1,4 +1,4 @@
-//! The snapshot exchange: one request, one answer, and an archive in one direction (`spec/rpc.md` 11).
+//! The snapshot RPC: one request, one response, and an archive in one direction (`spec/rpc.md` 11).
 
 use super::codec::{self, ValueReader};
 use super::error::CallError;
@@ -18,17 +18,17 @@ use tokio::time::timeout;
 use tribune_types::secret::hidden;
 use tribune_types::{Error, QueryMeta, msgpack};
 
-/// Longest request or answer map.
+/// Maximum size of the request or response map, in bytes.
 const MAP_LIMIT: usize = 64 << 10;
 
-/// How long the request may take to arrive, and how long the rest of a refused archive is taken so that the answer can be
-/// read.
+/// Timeout for receiving the request, and for draining a rejected archive so that the client can
+/// read the response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Bytes copied at once.
+/// Buffer size for copying archives, in bytes.
 const CHUNK: usize = 64 << 10;
 
-/// What is asked of a snapshot exchange; on the wire a number.
+/// The snapshot operation, encoded as a number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SnapshotOp {
     /// Sends the archive of the state.
@@ -36,7 +36,7 @@ pub enum SnapshotOp {
     Save,
     /// Replaces the state.
     Restore,
-    /// Neither; refused.
+    /// An unknown operation, which is rejected.
     Other(u64),
 }
 
@@ -64,37 +64,37 @@ impl<'de> Deserialize<'de> for SnapshotOp {
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SnapshotRequest {
-    /// Target datacenter; the empty text is not the own one here.
+    /// Target datacenter. Unlike in other requests, empty does not mean the local one.
     pub datacenter: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// Any server may answer a save.
+    /// Allows any server, not only the leader, to serve a save.
     pub allow_stale: bool,
     /// Save or restore.
     pub op: SnapshotOp,
 }
 
-/// Answers a snapshot exchange, in front of the archive of a save.
+/// Response to a snapshot request. For a save, the archive follows it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SnapshotResponse {
-    /// The refusal, or empty.
+    /// The error message; empty on success.
     pub error: String,
-    /// About the answer; the index is that of the snapshot.
+    /// Query metadata. The index is that of the snapshot.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }
 
-/// What a server answers.
+/// The result of a server's snapshot handler.
 pub struct SnapshotReply {
-    /// About the answer.
+    /// Query metadata.
     pub meta: QueryMeta,
     /// The archive of a save.
     pub archive: Option<Archive>,
 }
 
-/// The reading half of a connection that more than one may hold, one after the other.
+/// A shared read half of a connection. Its holders read in turn.
 #[derive(Clone)]
 struct Incoming(Arc<Mutex<ReadHalf<AnyStream>>>);
 
@@ -111,7 +111,7 @@ pub(super) async fn serve(stream: AnyStream, service: &dyn Service, from: Socket
     if let Err(error) = exchange(&mut incoming, &mut writer, service, from).await {
         tracing::error!(target: "agent.server.rpc", %from, %error, "snapshot RPC failed");
     }
-    // closing with unread input would reset the connection before the answer is read
+    // Closing with unread input would reset the connection before the client reads the response.
     let mut nowhere = tokio::io::sink();
     let drain = tokio::io::copy(&mut incoming, &mut nowhere);
     let _ = timeout(PATIENCE, async { (writer.shutdown().await, drain.await) }).await;
@@ -148,7 +148,7 @@ fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Er
     io::Error::new(ErrorKind::InvalidData, error)
 }
 
-/// A number as the reference prints it with `%q`: a quoted character.
+/// Formats a number like Go's `%q`, as a quoted character.
 fn quoted_rune(number: u64) -> String {
     let named = [
         (7, "\\a"),
@@ -171,7 +171,7 @@ fn quoted_rune(number: u64) -> String {
     }
 }
 
-/// Makes an exchange over a connection that was announced for it.
+/// Performs the client side of a snapshot RPC on a connection whose type byte has been sent.
 pub(super) fn call(
     stream: AnyStream,
     request: &SnapshotRequest,
@@ -192,7 +192,7 @@ pub(super) fn call(
         let response = {
             let receive = values.value(&mut reader, MAP_LIMIT);
             tokio::pin!(send, receive);
-            // a refusal may come, and reset what is being sent, before all is sent
+            // The server may respond with an error, and reset the upload, before it is complete.
             tokio::select! {
                 response = &mut receive => response,
                 sent = &mut send => match (sent, receive.await) {
@@ -211,7 +211,7 @@ pub(super) fn call(
     })
 }
 
-/// The reading half of a connection whose other half must live as long.
+/// A read half that keeps its write half alive.
 struct Whole {
     reader: ReadHalf<AnyStream>,
     _writer: WriteHalf<AnyStream>,

@@ -1,4 +1,4 @@
-//! The port and the pool against each other, over real sockets, with a service made for tests.
+//! Tests of the RPC listener and the connection pool over real sockets, with a fake service.
 
 use super::method::{CatalogListDatacenters, KvsGet, StatusLeader, StatusPing};
 use super::*;
@@ -19,10 +19,10 @@ use tribune_types::cluster::Empty;
 use tribune_types::requests::{DcRequest, IndexedDirEntries, KeyRequest, ServiceRequest};
 use tribune_types::{DirEntry, Error, QueryMeta, QueryOptions, msgpack};
 
-/// Longest wait for a condition; only a failing test waits that long.
+/// Timeout for waiting on a condition. Only a failing test reaches it.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
 
-/// Answers a few methods; counts what is abandoned.
+/// Serves a few methods and counts abandoned calls.
 #[derive(Default)]
 pub(super) struct Fake {
     pub name: String,
@@ -197,7 +197,7 @@ async fn many_calls_at_once_share_one_connection() {
         }
     });
     futures::future::join_all(calls).await;
-    // the place is taken by the session
+    // The session occupies the only connection slot.
     let mut surplus = TcpStream::connect(served.address).await.unwrap();
     assert_eq!(timeout(LIMIT, surplus.read(&mut [0])).await.unwrap().unwrap_or(0), 0);
     served.stop().await;
@@ -262,7 +262,7 @@ async fn an_unused_session_is_closed() {
     assert_eq!(leader(&idle, served.address).await.unwrap(), "one");
     let other = pool();
     let wait = async { while leader(&other, served.address).await.is_err() {} };
-    timeout(LIMIT, wait).await.expect("the place becomes free");
+    timeout(LIMIT, wait).await.expect("the connection slot is released");
     served.stop().await;
 }
 
@@ -341,7 +341,7 @@ async fn servers_take_turns_when_they_fail() {
     let first = servers.pick().unwrap().name.clone();
     let (gone, left) = if first == "one" { (one, two) } else { (two, one) };
     gone.stop().await;
-    assert_eq!(call().await.unwrap(), left.service.name, "a read goes on with the other");
+    assert_eq!(call().await.unwrap(), left.service.name, "a read fails over to the other server");
     servers.rebalance(&pool).await;
     assert!(servers.is_online());
     assert_eq!(servers.pick().unwrap().name, left.service.name);

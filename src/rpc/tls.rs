@@ -1,5 +1,5 @@
-//! TLS on the server port (`spec/rpc.md` 1, 2): upgrades by a type byte, connections that begin with TLS, those who come for
-//! a certificate, and the role that a certificate proves.
+//! TLS and mTLS on the RPC port (`spec/rpc.md` 1, 2): upgrade by type byte, native TLS with ALPN,
+//! auto-encrypt connections without a client certificate, and the role that a certificate proves.
 
 use super::port;
 use super::security::{Accepted, AnyStream, Security, Trust, announces_tls};
@@ -18,7 +18,7 @@ use tribune_env::net::TcpStream;
 use tribune_telemetry::metrics::Counter;
 use tribune_tls::{Configurator, GOSSIP_PACKETS, GOSSIP_STREAM, native_kind, text};
 
-/// Announces a handshake, behind which comes the type byte of the protocol.
+/// Type byte that announces a TLS handshake. The protocol's type byte follows inside TLS.
 const UPGRADE: u8 = 3;
 
 /// Announces a handshake without a client certificate.
@@ -26,13 +26,13 @@ const JOINING: u8 = 7;
 
 static REFUSED: Counter = Counter::new("rpc.tls.refused");
 
-/// Wraps connections as the configurations in force say.
+/// TLS transport security that follows the current TLS configuration.
 pub struct Secured {
     tls: Arc<Configurator>,
 }
 
 impl Secured {
-    /// With these configurations.
+    /// Creates the transport security from a TLS configurator.
     pub fn new(tls: Arc<Configurator>) -> Secured {
         Secured { tls }
     }
@@ -44,7 +44,7 @@ impl Secured {
         }
     }
 
-    /// Shakes hands and reads the type byte inside.
+    /// Performs the TLS handshake and reads the inner type byte.
     async fn upgrade(&self, stream: TcpStream) -> io::Result<Option<Accepted>> {
         let Some(config) = self.tls.internal_rpc().tls else {
             return refuse("TLS connection attempted, server not configured for TLS");
@@ -59,13 +59,13 @@ impl Secured {
 
     async fn join(&self, stream: TcpStream) -> io::Result<Option<Accepted>> {
         let Some(config) = self.tls.joining() else {
-            return refuse("this server hands out no certificates: auto_encrypt and auto_config are off");
+            return refuse("this server does not issue certificates: auto_encrypt and auto_config are disabled");
         };
         let stream = shake(config, stream).await?;
         Ok(Some(Accepted { kind: port::SINGLE, stream: Box::new(stream), trust: Trust::Joining }))
     }
 
-    /// Shakes hands on a connection that began with the handshake; the protocol is the one that was agreed on.
+    /// Accepts a connection that starts with a TLS record. ALPN selects the protocol.
     async fn native(&self, first: u8, stream: TcpStream) -> io::Result<Option<Accepted>> {
         let Some(config) = self.tls.native() else {
             return refuse("TLS connection attempted, server not configured for TLS");
@@ -76,14 +76,14 @@ impl Secured {
             Some(GOSSIP_PACKETS | GOSSIP_STREAM)
                 if !self.tls.is_from_operator(connection.peer_certificates().unwrap_or_default()) =>
             {
-                refuse("gossip of servers from somebody whose certificate the built-in authority signed")
+                refuse("WAN gossip is not accepted with a certificate signed by the built-in CA")
             }
             Some(kind) => Ok(Some(self.known(kind, stream))),
-            None => refuse("TLS connection without a protocol that is served"),
+            None => refuse("TLS connection did not negotiate a supported ALPN protocol"),
         }
     }
 
-    /// A connection over TLS with what its certificate proves.
+    /// Derives the trust level of a TLS connection from its client certificate.
     fn known<T>(&self, kind: u8, stream: TlsStream<T>) -> Accepted
     where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -97,7 +97,7 @@ impl Secured {
     }
 }
 
-/// Announces a handshake and makes it.
+/// Sends the type byte and performs the client handshake.
 async fn connect(
     mut stream: TcpStream,
     kind: u8,
@@ -126,7 +126,7 @@ fn refuse(text: &str) -> io::Result<Option<Accepted>> {
     Err(io::Error::new(ErrorKind::InvalidData, text))
 }
 
-/// The error in Go's words.
+/// Rewrites a TLS error to match Go's message.
 pub(super) fn worded(error: io::Error, name: &str) -> io::Error {
     let text = text::tls_error(&error).map(|failed| text::error_text(failed, name));
     text.map(|text| io::Error::new(ErrorKind::InvalidData, text)).unwrap_or(error)
@@ -160,13 +160,13 @@ impl Security for Secured {
     }
 }
 
-/// Wraps connections of an agent that asks for its first certificate; it accepts none.
+/// Transport security of an agent that requests its first certificate. It accepts no connections.
 pub struct Asking {
     tls: Arc<Configurator>,
 }
 
 impl Asking {
-    /// With these configurations.
+    /// Creates the transport security from a TLS configurator.
     pub fn new(tls: Arc<Configurator>) -> Asking {
         Asking { tls }
     }
@@ -182,7 +182,7 @@ impl Security for Asking {
         Box::pin(async move {
             match self.tls.asking(to.ip()) {
                 Some(way) => connect(stream, JOINING, way).await,
-                None => Err(io::Error::new(ErrorKind::Unsupported, "this agent asks for no certificates")),
+                None => Err(io::Error::new(ErrorKind::Unsupported, "this agent is not configured to request certificates")),
             }
         })
     }
@@ -197,7 +197,7 @@ impl Security for Asking {
     }
 }
 
-/// A connection whose first byte was read already.
+/// A stream that replays its already consumed first byte.
 struct Again {
     first: Option<u8>,
     stream: TcpStream,

@@ -1,4 +1,4 @@
-//! Recorded calls between the reference's agents and servers, against our codec and types.
+//! Checks the codec and types against calls recorded between Consul agents and servers.
 
 use super::codec::{self, RequestHeader, ResponseHeader, ValueReader};
 use super::method::{METHODS, recode_args, recode_reply};
@@ -17,8 +17,8 @@ fn bytes(call: &Json, name: &str) -> Vec<u8> {
     (0..text.len() / 2).map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).unwrap()).collect()
 }
 
-/// A value without the differences that readers do not see: nil, empty and zero are all nothing, and fields that are nothing
-/// are absent.
+/// A msgpack value in canonical form: nil, empty and zero all become `Nothing`, and map fields that
+/// are `Nothing` are dropped.
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
 enum Value {
     Nothing,
@@ -30,7 +30,7 @@ enum Value {
     Map(BTreeMap<Vec<u8>, Value>),
 }
 
-/// The zero instant; what its zone is does not matter.
+/// Go's zero time, without the zone offset.
 const NO_TIME: [u8; 13] = [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 fn parse(input: &mut &[u8]) -> Value {
@@ -75,7 +75,7 @@ fn parse(input: &mut &[u8]) -> Value {
             match text {
                 [] => Value::Nothing,
                 [.., _, _] if text.starts_with(&NO_TIME) => Value::Nothing,
-                // the zone of an instant may be written in two ways
+                // UTC has two encodings.
                 [1, middle @ .., 0, 0] if text.len() == 15 => Value::Bytes([&[1], middle, &[0xff, 0xff]].concat()),
                 _ => Value::Bytes(text.to_vec()),
             }
@@ -100,8 +100,8 @@ fn canonical(bytes: &[u8]) -> Value {
     value
 }
 
-/// A value of the methods of config entries: a byte string that holds others back to back, and in them entries that stand in
-/// byte strings of their own.
+/// Parses the body of a config entry method: a byte string of concatenated values, in which each
+/// entry is again a byte string.
 fn opened(bytes: &[u8]) -> Value {
     let (mut input, mut values) = (bytes, Vec::new());
     while !input.is_empty() {
@@ -119,7 +119,7 @@ fn open_maps(value: Value) -> Value {
     }
 }
 
-/// Where two values differ, for a reader of the failure.
+/// Collects the differences between two values for the failure message.
 fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut Vec<String>) {
     match (theirs, ours) {
         (Value::Map(a), Value::Map(b)) => {
@@ -138,7 +138,7 @@ fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut Vec<String>) {
     }
 }
 
-/// Services whose methods belong to the mesh, which are not served yet.
+/// Services whose recorded methods need not be in the method table.
 const LATER: [&str; 2] = ["ConnectCA", "Nope"];
 
 #[test]
@@ -168,13 +168,13 @@ fn recorded_requests_and_replies_survive_our_types() {
         let refusal = call["error"].as_str().unwrap();
         if refusal.starts_with("codec.decoder") {
             let ours = recode_args(method, &bytes(call, "request_body_hex")).expect("it has a row");
-            // byte strings of the newer dialect are read as text, too
+            // We also accept msgpack's newer `bin` type as a string.
             assert!(ours.is_err() || refusal.contains("hex: c4"), "{method}: {refusal}");
             continue;
         }
         if refusal.starts_with("Invalid KVS operation") {
             let ours = recode_args(method, &bytes(call, "request_body_hex")).expect("it has a row");
-            assert!(ours.is_err(), "an unknown operation is no request");
+            assert!(ours.is_err(), "an unknown operation must fail to decode");
             continue;
         }
         check("request", "request_body_hex", recode_args);
@@ -183,11 +183,11 @@ fn recorded_requests_and_replies_survive_our_types() {
         }
     }
     assert!(known >= 90, "{known}");
-    // names of another case are no names of ours either
+    // Field names with a different case are ignored.
     wrong.retain(|difference| {
         !difference.starts_with("KVS.Get request.datacenter")
             && !difference.starts_with("KVS.Get request.key")
-            // a word of the access control before this one
+            // a field of the legacy ACL system
             && !difference.starts_with("ACL.TokenRead reply.Token.Type")
     });
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
@@ -198,7 +198,7 @@ async fn recorded_headers_are_read_and_written() {
     for call in vectors()["calls"].as_array().unwrap() {
         let (header, body) = (bytes(call, "request_header_hex"), bytes(call, "request_body_hex"));
         let whole = [header.clone(), body.clone()].concat();
-        // byte by byte, as a stream may bring it
+        // Feed one byte at a time, as a stream might.
         let mut reader = ValueReader::default();
         let stream =
             futures::stream::iter(whole.iter().map(|byte| Ok::<_, std::io::Error>(bytes::Bytes::from(vec![*byte]))));
@@ -240,12 +240,12 @@ async fn broken_requests_are_refused_and_large_ones_cost_nothing() {
     let deep = |levels: usize| with(&[vec![0x91; levels], vec![0xc0]].concat());
     assert!(read(&deep(160), 1000).await.is_ok());
     for (bytes, why) in [
-        (b"\xc1\xc1\xc1".to_vec(), "a header that is no map"),
-        (b"\xa1x\x80".to_vec(), "a header that is no map"),
+        (b"\xc1\xc1\xc1".to_vec(), "header is not a map"),
+        (b"\xa1x\x80".to_vec(), "header is not a map"),
         (deep(161), "nested deeper than 160"),
-        (with(&[&[0xdb, 0, 0, 1, 0][..], &[7; 256]].concat()), "above 100 bytes"),
+        (with(&[&[0xdb, 0, 0, 1, 0][..], &[7; 256]].concat()), "exceeds 100 bytes"),
         (with(b"\xdf\xff\xff\xff\xff\xdf\xff\xff\xff\xff"), "unexpected end of file"),
-        (with(b"\xdb\xff\xff\xff\xffx"), "above 100 bytes"),
+        (with(b"\xdb\xff\xff\xff\xffx"), "exceeds 100 bytes"),
         (with(b"\xdb\x00\x00\x00\x10x"), "unexpected end of file"),
         (header[..5].to_vec(), "unexpected end of file"),
     ] {

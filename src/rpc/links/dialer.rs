@@ -1,4 +1,4 @@
-//! The dialing side of a link.
+//! Client side of a Raft link.
 
 use super::wire::{
     Chunks, FRAME_HEAD, Identity, LinkKind, Messages, greet, put_message, read_block, write_block, write_chunks,
@@ -20,25 +20,25 @@ use tokio::time::{Instant, sleep, timeout};
 use tribune_env::net::lookup_host;
 use tribune_raft::LentArchive;
 
-/// Messages that wait to be written.
+/// Capacity of the outgoing message queue.
 const QUEUE: usize = 256;
 
-/// Bytes of messages that are written at once.
+/// Queued messages are coalesced into writes of about this many bytes.
 const BATCH: usize = 256 << 10;
 
-/// More patience with a silent server for each MiB that is under way.
+/// Extension of the liveness timeout for each MiB in flight.
 const PER_MIB: Duration = Duration::from_secs(1);
 
-/// Longest wait for a sign of progress of a server that receives a snapshot.
+/// Timeout between progress reports from a server that is receiving a snapshot.
 const NO_PROGRESS: Duration = Duration::from_secs(15);
 
-/// When silence is noticed.
+/// Keepalive timing of a link.
 #[derive(Clone, Copy, Debug)]
 pub struct Silence {
-    /// A server that answers nothing for this long is asked for a sign of life.
+    /// A server that has not responded for this long is pinged.
     pub ping: Duration,
-    /// Without a sign of life for this long the connection is given up: after a cut in the network a new one works long
-    /// before the old one does.
+    /// The connection is dropped after this long without a response. After a network partition, a
+    /// new connection works long before the old one recovers.
     pub dead: Duration,
 }
 
@@ -58,21 +58,22 @@ pub struct Link {
     numbers: AtomicU64,
 }
 
-/// What the link and those who use it share.
+/// State shared between a link's task and its callers.
 pub struct Shared {
-    /// Who waits for an answer; `None` when the link has ended.
+    /// Callers waiting for a response, by message number. Cleared when the link ends.
     waiting: Mutex<BTreeMap<u64, Waiting>>,
     /// Why the link has ended.
     reason: Mutex<Option<String>>,
     alive: AtomicBool,
-    /// Milliseconds from `start` to the first message since the last sign of life, plus one; 0 when there was none.
+    /// Milliseconds from `start` to the first message sent since the last one received, plus one; 0
+    /// if there was none.
     asked: AtomicU64,
-    /// Bytes of messages that are not answered.
+    /// Bytes of messages that await a response.
     under_way: AtomicU64,
     start: Instant,
 }
 
-/// Takes back what a call left behind, answered or not.
+/// Guard that removes a call's bookkeeping, whether or not it got a response.
 struct Call<'a> {
     shared: &'a Shared,
     number: u64,
@@ -87,7 +88,7 @@ impl Drop for Call<'_> {
 }
 
 impl Link {
-    /// A link over a connection that is being made; `failed` is told when that is in vain.
+    /// Starts a link on a connection that is still being dialed. Calls `failed` if the dial fails.
     pub fn start(
         id: String,
         address: String,
@@ -119,22 +120,22 @@ impl Link {
         link
     }
 
-    /// `ip:port` or `host:port`.
+    /// Returns the server's address, as `ip:port` or `host:port`.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// It may still be used.
+    /// Returns whether the link is still usable.
     pub fn is_alive(&self) -> bool {
         self.shared.alive.load(Relaxed)
     }
 
-    /// Whether this is the link of that state.
+    /// Returns whether `shared` is the state of `link`.
     pub fn is(link: &Link, shared: &Shared) -> bool {
         std::ptr::eq(&*link.shared, shared)
     }
 
-    /// Sends a message and waits for its answer.
+    /// Sends a message and waits for its response.
     pub async fn call(&self, request: Bytes) -> io::Result<Bytes> {
         let (answer, answered) = oneshot::channel();
         let (number, bytes) = (self.numbers.fetch_add(1, Relaxed), (FRAME_HEAD + request.len()) as u64);
@@ -170,7 +171,7 @@ impl Shared {
         let _ = self.asked.compare_exchange(0, now, Relaxed, Relaxed);
     }
 
-    /// How long the server has left us without a sign of life.
+    /// Returns how long the server has been unresponsive.
     fn silence(&self) -> Duration {
         match self.asked.load(Relaxed) {
             0 => Duration::ZERO,
@@ -238,7 +239,7 @@ impl Shared {
         }
     }
 
-    /// Asks a silent server for a sign of life, and gives up on a dead one.
+    /// Pings an unresponsive server, and returns an error once it is considered dead.
     async fn watch(&self, ping: &tokio::sync::Notify, patience: Silence) -> io::Error {
         loop {
             let silence = self.silence();
@@ -253,7 +254,7 @@ impl Shared {
     }
 }
 
-/// Dials a server and makes sure that it is the one.
+/// Dials a server and verifies its node ID.
 pub async fn connect(
     settings: &ConnectionSettings,
     own: &Identity,
@@ -270,16 +271,17 @@ pub async fn connect(
                 .await?
                 .into_iter()
                 .next()
-                .ok_or_else(|| not_connected(format!("no address of {address}")))?,
+                .ok_or_else(|| not_connected(format!("failed to resolve {address}")))?,
         };
         let mut stream = dial(settings, &found.into()).await.map_err(not_connected)?;
         greet(&mut stream, kind, id, own).await?;
         Ok(stream)
     };
-    timeout(2 * limit, greeted).await.unwrap_or_else(|_| Err(not_connected(format!("server {id} does not answer"))))
+    timeout(2 * limit, greeted).await.unwrap_or_else(|_| Err(not_connected(format!("timed out connecting to server {id}"))))
 }
 
-/// Asks for an archive over a connection of its own; returns the answer and the archive behind it.
+/// Requests an archive on a dedicated connection. Returns the response and the archive that follows
+/// it.
 pub async fn fetch_archive(
     settings: &ConnectionSettings,
     own: &Identity,
@@ -297,7 +299,7 @@ pub async fn fetch_archive(
     Ok((answer, Box::new(Chunks::new(stream))))
 }
 
-/// Sends a snapshot over a connection of its own and returns the answer.
+/// Sends a snapshot on a dedicated connection and returns the response.
 pub async fn send_snapshot(
     settings: &ConnectionSettings,
     own: &Identity,
@@ -321,7 +323,7 @@ pub async fn send_snapshot(
         }
     };
     tokio::pin!(send, receive);
-    // a server that cannot store it says so before all is sent
+    // A server that cannot store the snapshot responds before the upload is complete.
     tokio::select! {
         answer = &mut receive => answer,
         sent = &mut send => {

@@ -1,8 +1,10 @@
-//! The link between our servers: raft messages and snapshots under a first byte of their own ([`wire`] has the bytes).
+//! Raft transport between Tribune servers. It carries Raft messages and snapshots under its own
+//! type byte; [`wire`] defines the format.
 //!
-//! Messages to a server share one connection and are answered out of order; a snapshot or an archive has a connection of its own, so that
-//! neither waits for the other. A server is found by its node id, and says its own before anything is sent: an address that
-//! now belongs to somebody else answers for nobody.
+//! Messages to a server share one connection, and responses may arrive out of order. Each snapshot
+//! or archive uses a dedicated connection to avoid head-of-line blocking. Servers are addressed by
+//! node ID, which the handshake verifies, so a server that has taken over another's address never
+//! receives its messages.
 
 mod dialer;
 mod serve;
@@ -27,17 +29,17 @@ use tokio::time::Instant;
 use tribune_raft::{LentArchive, Peer, Transport};
 use wire::{Identity, LinkKind};
 
-/// Finds the present address of a server by its node id.
+/// Resolves a node ID to the server's current address.
 pub type Lookup = Arc<dyn Fn(&str) -> Option<SocketAddr> + Send + Sync>;
 
-/// Pause after the first failed dial; it doubles up to the longest one.
+/// Backoff after the first failed dial. It doubles up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(800);
 
-/// Longest dial, short because a server that is there answers at once.
+/// Dial timeout. It is short because a live server accepts immediately.
 const DIAL: Duration = Duration::from_secs(3);
 
-/// Links to other servers: one connection for messages each, one more while a snapshot is sent.
+/// Raft links to other servers: one message connection each, plus one while a snapshot is sent.
 #[derive(Clone)]
 pub struct RaftLinks(Arc<Inner>);
 
@@ -48,27 +50,28 @@ struct Inner {
     peers: Mutex<BTreeMap<String, Entry>>,
 }
 
-/// What is known of the way to a server.
+/// Connection state for one server.
 enum Entry {
-    /// A link, perhaps one that has ended by now.
+    /// A link, which may have ended since.
     Linked(Arc<Link>),
     /// The last dial failed.
     Failed { address: String, since: Instant, pause: Duration, reason: String },
 }
 
 impl RaftLinks {
-    /// Links to servers whose address `lookup` knows by node id; others are reached at the address of the raft
+    /// Creates links that resolve node IDs with `lookup` and fall back to the address in the Raft
     /// configuration.
     pub fn new(lookup: Lookup) -> RaftLinks {
         RaftLinks::with_settings(lookup, ConnectionSettings::default())
     }
 
-    /// The same with a source address or wrapped connections.
+    /// Creates links with custom connection settings, such as a source address or TLS.
     pub fn with_settings(lookup: Lookup, settings: ConnectionSettings) -> RaftLinks {
         RaftLinks::build(lookup, settings, Identity::default())
     }
 
-    /// Links that tell the other side who we are and where we can be reached ([`super::Service::met`]).
+    /// Creates links that announce this server's ID and address in the handshake
+    /// ([`super::Service::met`]).
     pub fn introduced(lookup: Lookup, settings: ConnectionSettings, id: &str, address: SocketAddr) -> RaftLinks {
         RaftLinks::build(lookup, settings, Identity { id: id.to_owned(), address: address.to_string() })
     }
@@ -78,7 +81,8 @@ impl RaftLinks {
         RaftLinks(Arc::new(Inner { lookup, settings, own, peers: Mutex::default() }))
     }
 
-    /// Where a server is: gossip knows best; while it knows nothing, a link that works is kept.
+    /// Returns a server's address: from gossip if known, else that of a live link, else the one in
+    /// the Raft configuration.
     fn address(&self, to: &Peer) -> String {
         if let Some(address) = (self.0.lookup)(&to.id) {
             return address.to_string();
@@ -89,7 +93,8 @@ impl RaftLinks {
         }
     }
 
-    /// The link to a server; a new one is dialed in the background, and messages for it wait.
+    /// Returns the link to a server. A new link is dialed in the background and queues messages
+    /// meanwhile.
     fn link(&self, to: &Peer) -> io::Result<Arc<Link>> {
         let address = self.address(to);
         let mut peers = self.0.peers.lock();

@@ -1,4 +1,4 @@
-//! The accepting side of a link.
+//! Server side of a Raft link.
 
 use super::wire::{
     Chunks, LinkKind, Messages, Status, greeted, put_message, read_block, welcome, write_block, write_chunks,
@@ -16,13 +16,13 @@ use tokio::io::{AsyncWriteExt, split};
 use tokio::time::{interval, timeout};
 use tribune_raft::Raft;
 
-/// Longest wait for a hello.
+/// Timeout for the handshake.
 const HELLO: Duration = Duration::from_secs(5);
 
-/// Bytes of messages in work at once; more stay in the connection.
+/// Maximum bytes of messages being processed. Beyond it, reading stops to apply backpressure.
 const IN_WORK: usize = 64 << 20;
 
-/// How often a server that stores a snapshot says so.
+/// Interval of progress reports while a snapshot is being stored.
 const PROGRESS: Duration = Duration::from_secs(1);
 
 /// Serves one connection to its end.
@@ -44,7 +44,7 @@ pub async fn serve(mut stream: AnyStream, service: &dyn Service, from: SocketAdd
     }
 }
 
-/// Reads the hello and answers it; nothing when the dialer is not welcome.
+/// Performs the handshake. Returns `None` if the dialer is rejected.
 async fn hello(stream: &mut AnyStream, service: &dyn Service) -> io::Result<Option<(LinkKind, Raft)>> {
     let hello = greeted(stream).await?;
     let raft = service.raft();
@@ -66,7 +66,7 @@ async fn hello(stream: &mut AnyStream, service: &dyn Service) -> io::Result<Opti
     Ok(Some((hello.kind, raft)))
 }
 
-/// Answers messages as they are ready; they are begun in the order in which they came.
+/// Starts handling messages in arrival order and responds to each as it completes.
 async fn messages(stream: AnyStream, raft: &Raft) -> io::Result<()> {
     let (reader, mut writer) = split(stream);
     let mut incoming = Messages::new(reader);
@@ -99,7 +99,7 @@ async fn messages(stream: AnyStream, raft: &Raft) -> io::Result<()> {
     }
 }
 
-/// Receives one snapshot, says now and then that it is at work, and answers.
+/// Receives one snapshot, reporting progress periodically, and sends the response.
 async fn snapshot(stream: AnyStream, raft: &Raft) -> io::Result<()> {
     let (mut reader, mut writer) = split(stream);
     let header = read_block(&mut reader).await?;
@@ -120,7 +120,7 @@ async fn snapshot(stream: AnyStream, raft: &Raft) -> io::Result<()> {
     writer.shutdown().await
 }
 
-/// Sends an archive that is asked for.
+/// Sends a requested archive.
 async fn archive(mut stream: AnyStream, raft: &Raft) -> io::Result<()> {
     let request = timeout(HELLO, read_block(&mut stream)).await.map_err(|_| ErrorKind::TimedOut)??;
     let (answer, archive) = raft.lend_archive(request).await;

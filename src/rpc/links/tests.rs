@@ -1,4 +1,4 @@
-//! Links alone, and raft over links between real sockets.
+//! Tests of links in isolation, and of Raft over links on real sockets.
 
 use super::dialer::{Link, connect};
 use super::wire::{Chunks, Identity, LinkKind, Messages, put_message};
@@ -16,14 +16,14 @@ use tribune_state::{Command, Store, WatchSet};
 use tribune_types::{DirEntry, KvOp, KvRequest};
 use uuid::Uuid;
 
-/// Waits until something is true, looking again every few milliseconds.
+/// Polls a condition every few milliseconds until it holds.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waited = timeout(LIMIT, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    assert!(waited.await.is_ok(), "never: {what}");
+    assert!(waited.await.is_ok(), "timed out waiting until {what}");
 }
 
 fn link(io: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static, patience: Silence) -> Link {
@@ -68,7 +68,7 @@ async fn a_silent_server_is_asked_and_then_given_up() {
     let (reader, _writer) = split(there);
     let mut messages = Messages::new(reader);
     let call = timeout(Duration::from_millis(1), link.call("hello".into()));
-    assert!(call.await.is_err(), "nobody answers");
+    assert!(call.await.is_err(), "the server does not respond");
     let (mut hello, mut ping) = (false, false);
     while !hello || !ping {
         match messages.next().await.unwrap().unwrap() {
@@ -93,7 +93,7 @@ async fn a_server_that_gives_signs_of_life_may_take_its_time() {
             number = messages.next().await.unwrap().unwrap().0;
         }
         let mut out = BytesMut::new();
-        // more pings than fit into the patience with a silent server
+        // Keep pinging for longer than the liveness timeout.
         for _ in 0..25 {
             assert_eq!(messages.next().await.unwrap(), Some((0, Bytes::new())));
             put_message(&mut out, 0, &[]);
@@ -121,7 +121,7 @@ async fn broken_frames_end_a_link_without_memory_for_them() {
     }
 }
 
-/// A server on a port of its own.
+/// A Raft server listening on its own port.
 struct Node {
     served: Served,
     raft: Raft,
@@ -170,7 +170,7 @@ impl Node {
     }
 }
 
-/// Writes through whoever leads.
+/// Writes a key through the current leader.
 async fn write(nodes: &[Node], key: &str, value: Vec<u8>) {
     let waited = timeout(LIMIT, async {
         loop {
@@ -201,10 +201,10 @@ async fn three_servers_replicate_move_and_receive_snapshots() {
     nodes[0].raft.bootstrap(&peers).await.unwrap();
     write(&nodes, "a", b"1".to_vec()).await;
     for node in &nodes {
-        until("everybody has it", || node.value("a").as_deref() == Some(b"1")).await;
+        until("every server has the value", || node.value("a").as_deref() == Some(b"1")).await;
     }
 
-    // one is away while the log is cut, and comes back at another address
+    // One server is down while the log is compacted, then returns at another address.
     let away = nodes.pop().unwrap();
     let (old, last) = (away.served.address, away.raft.last_log_index());
     away.stop().await;
@@ -213,16 +213,16 @@ async fn three_servers_replicate_move_and_receive_snapshots() {
         write(&nodes, &format!("k{n}"), noise).await;
     }
     let snapshot = |node: &Node| node.raft.stats()["last_snapshot_index"].parse::<u64>().unwrap();
-    until("the log was cut", || nodes.iter().all(|node| node.raft.first_log_index() > last)).await;
-    let taken = Served::start(&old.to_string(), "somebody else", PortLimits::default()).await;
+    until("the log is compacted", || nodes.iter().all(|node| node.raft.first_log_index() > last)).await;
+    let taken = Served::start(&old.to_string(), "other server", PortLimits::default()).await;
     let back = Node::start(3, &book, dirs[2].path(), u64::MAX).await;
     assert_ne!(back.served.address, old);
-    until("it has all", || (0..30).all(|n| back.value(&format!("k{n}")).is_some_and(|value| value.len() == 100_000)))
+    until("it has caught up", || (0..30).all(|n| back.value(&format!("k{n}")).is_some_and(|value| value.len() == 100_000)))
         .await;
     until("it got a snapshot", || snapshot(&back) > 0).await;
     taken.stop().await;
 
-    // everybody moves at once: ids and data stay, addresses do not
+    // All servers restart at new addresses with the same IDs and data.
     for node in nodes.into_iter().chain([back]) {
         node.stop().await;
     }
@@ -232,7 +232,7 @@ async fn three_servers_replicate_move_and_receive_snapshots() {
     }
     write(&nodes, "b", b"2".to_vec()).await;
     for node in &nodes {
-        until("everybody has it", || node.value("b").as_deref() == Some(b"2")).await;
+        until("every server has the value", || node.value("b").as_deref() == Some(b"2")).await;
     }
     for node in nodes {
         node.stop().await;
@@ -249,7 +249,7 @@ async fn an_address_that_belongs_to_somebody_else_answers_for_nobody() {
     assert_eq!(*node.served.service.met.lock(), [(id(7), "127.0.0.7:8300".parse().unwrap())]);
     for kind in [LinkKind::Messages, LinkKind::Snapshot] {
         let refused = connect(&settings, &own, kind, &id(2), &address).await.err().unwrap();
-        assert_eq!(refused.to_string(), format!("server {} is there instead of {}", id(1), id(2)));
+        assert_eq!(refused.to_string(), format!("reached server {} instead of {}", id(1), id(2)));
     }
     *node.served.service.raft.lock() = None;
     let refused = connect(&settings, &own, LinkKind::Messages, &id(1), &address).await.err().unwrap();
@@ -260,7 +260,7 @@ async fn an_address_that_belongs_to_somebody_else_answers_for_nobody() {
     assert!(links.call(&to, "x".into()).await.unwrap_err().to_string().contains("is not ready"));
     assert!(
         links.call(&to, "x".into()).await.unwrap_err().to_string().contains("is not ready"),
-        "or not tried again yet"
+        "the error is repeated during the backoff"
     );
     *node.served.service.raft.lock() = Some(node.raft.clone());
     let answered = timeout(LIMIT, async {

@@ -1,14 +1,15 @@
-//! The bytes of a link between servers.
+//! Wire format of a Raft link.
 //!
 //! ```text
-//! dialer:   10 (type byte)  version 01, kind (0 messages, 1 snapshot, 2 archive), wanted node id, own node id, own address ip:port
-//! acceptor: status (0 welcome, 1 somebody else, 2 not ready, 3 unknown version), own node id
-//!           (ids and addresses are texts with a length u8 in front)
-//! messages, both ways:      length u32, number u64, payload; number 0 without payload is a ping, and its answer
-//! snapshot, dialer:         length u32, header; chunks of length u32 and bytes; length 0
-//! snapshot, acceptor:       01 about once a second while it works; then 00, length u32, answer
-//! archive, dialer:          length u32, request
-//! archive, acceptor:        length u32, answer; chunks of length u32 and bytes; length 0
+//! dialer:   10 (type byte)  version 01, kind (0 messages, 1 snapshot, 2 archive),
+//!           target node ID, dialer's node ID, dialer's address ip:port
+//! acceptor: status (0 accepted, 1 wrong node, 2 not ready, 3 unknown version), acceptor's node ID
+//!           (IDs and addresses are strings with a u8 length prefix)
+//! messages, both ways: length u32, number u64, payload; number 0 without payload is ping or pong
+//! snapshot, dialer:    length u32, header; chunks of length u32 and bytes; length 0
+//! snapshot, acceptor:  01 about once a second while it works; then 00, length u32, response
+//! archive, dialer:     length u32, request
+//! archive, acceptor:   length u32, response; chunks of length u32 and bytes; length 0
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -21,22 +22,22 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 /// Version of this protocol.
 const VERSION: u8 = 1;
 
-/// Longest message: a single entry of the log may be large.
+/// Maximum message size in bytes. A single log entry may be large.
 const MESSAGE_LIMIT: usize = 256 << 20;
 
-/// Longest header of a snapshot.
+/// Maximum size of a snapshot header, in bytes.
 const HEADER_LIMIT: usize = 64 << 10;
 
-/// Bytes in front of a message.
+/// Size of a message's frame header, in bytes.
 pub const FRAME_HEAD: usize = 12;
 
-/// Bytes read at once.
+/// Minimum step by which the read buffer grows for a large message.
 const READ: usize = 64 << 10;
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkKind {
-    /// Messages.
+    /// Raft messages.
     Messages = 0,
     /// One snapshot, to the acceptor.
     Snapshot = 1,
@@ -44,16 +45,16 @@ pub enum LinkKind {
     Archive = 2,
 }
 
-/// What the acceptor says to the hello.
+/// The acceptor's response to a hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// Go on.
+    /// The link is accepted.
     Welcome = 0,
-    /// Another server is wanted.
+    /// The dialer asked for a different node ID.
     SomebodyElse = 1,
-    /// Consensus does not run here.
+    /// Raft is not running on this server.
     NotReady = 2,
-    /// Another version.
+    /// The protocol version is not supported.
     UnknownVersion = 3,
 }
 
@@ -64,32 +65,32 @@ fn invalid(text: impl Into<String>) -> io::Error {
 async fn read_short<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<String> {
     let mut bytes = vec![0; reader.read_u8().await?.into()];
     reader.read_exact(&mut bytes).await?;
-    String::from_utf8(bytes).map_err(|_| invalid("a node id that is no text"))
+    String::from_utf8(bytes).map_err(|_| invalid("node ID is not valid UTF-8"))
 }
 
 fn put_short(out: &mut Vec<u8>, text: &str) -> io::Result<()> {
-    out.push(u8::try_from(text.len()).map_err(|_| invalid("a node id that is too long"))?);
+    out.push(u8::try_from(text.len()).map_err(|_| invalid("node ID is too long"))?);
     out.extend_from_slice(text.as_bytes());
     Ok(())
 }
 
-/// Who dials: node id and advertised address, both empty when that was not said.
+/// The dialer's node ID and advertised address. Both are empty if it does not announce them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     pub id: String,
     pub address: String,
 }
 
-/// What a dialer says first.
+/// The dialer's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     pub kind: LinkKind,
-    /// Node id of the server that is wanted.
+    /// Node ID of the server that the dialer expects to reach.
     pub wanted: String,
     pub from: Identity,
 }
 
-/// Says who is wanted and what for, and waits to be welcome.
+/// Sends a hello and waits for the server to accept it.
 pub async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     kind: LinkKind,
@@ -106,13 +107,13 @@ pub async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
     let other = read_short(stream).await?;
     match status {
         0 => Ok(()),
-        1 => Err(io::Error::new(ErrorKind::NotConnected, format!("server {other} is there instead of {wanted}"))),
+        1 => Err(io::Error::new(ErrorKind::NotConnected, format!("reached server {other} instead of {wanted}"))),
         2 => Err(io::Error::new(ErrorKind::NotConnected, format!("server {wanted} is not ready"))),
-        _ => Err(invalid(format!("server {wanted} speaks another version"))),
+        _ => Err(invalid(format!("server {wanted} uses an incompatible link protocol version"))),
     }
 }
 
-/// Reads a hello; `None` for another version.
+/// Reads a hello. Returns `None` for an unknown version or link kind.
 pub async fn greeted<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<Hello>> {
     let version = reader.read_u8().await?;
     let kind = match reader.read_u8().await? {
@@ -129,7 +130,7 @@ pub async fn greeted<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<
     Ok(Some(Hello { kind, wanted, from }))
 }
 
-/// Answers a hello.
+/// Responds to a hello.
 pub async fn welcome<W: AsyncWrite + Unpin>(writer: &mut W, status: Status, own: &str) -> io::Result<()> {
     let mut answer = vec![status as u8];
     put_short(&mut answer, own)?;
@@ -145,7 +146,7 @@ pub fn put_message(out: &mut BytesMut, number: u64, payload: &[u8]) {
     out.put_slice(payload);
 }
 
-/// Reads messages; nothing is lost when a read is abandoned.
+/// Message reader. Reading is cancel-safe.
 pub struct Messages<R> {
     reader: R,
     buffer: BytesMut,
@@ -156,7 +157,7 @@ impl<R: AsyncRead + Unpin> Messages<R> {
         Messages { reader, buffer: BytesMut::new() }
     }
 
-    /// The next message with its number; `None` at the end between messages.
+    /// Reads the next message and its number. Returns `None` if the stream ends between messages.
     pub async fn next(&mut self) -> io::Result<Option<(u64, Bytes)>> {
         loop {
             let mut wanted = FRAME_HEAD;
@@ -164,7 +165,7 @@ impl<R: AsyncRead + Unpin> Messages<R> {
                 let mut head = &head[..];
                 let (len, number) = (head.get_u32() as usize, head.get_u64());
                 if len > MESSAGE_LIMIT {
-                    return Err(invalid(format!("a message of {len} bytes")));
+                    return Err(invalid(format!("message of {len} bytes is too large")));
                 }
                 wanted += len;
                 if self.buffer.len() >= wanted {
@@ -172,7 +173,7 @@ impl<R: AsyncRead + Unpin> Messages<R> {
                     return Ok(Some((number, self.buffer.split_to(len).freeze())));
                 }
             }
-            // room for what is announced only as far as it has begun to come
+            // Grow the buffer in proportion to the bytes received, not to the declared length.
             self.buffer.reserve((wanted - self.buffer.len()).min(READ.max(self.buffer.len())));
             if self.reader.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(ErrorKind::UnexpectedEof.into()) };
@@ -181,17 +182,17 @@ impl<R: AsyncRead + Unpin> Messages<R> {
     }
 }
 
-/// Appends a length and bytes.
+/// Writes a length-prefixed block.
 pub async fn write_block<W: AsyncWrite + Unpin>(writer: &mut W, bytes: &[u8]) -> io::Result<()> {
-    writer.write_u32(u32::try_from(bytes.len()).map_err(|_| invalid("a block above 4 GiB"))?).await?;
+    writer.write_u32(u32::try_from(bytes.len()).map_err(|_| invalid("block exceeds 4 GiB"))?).await?;
     writer.write_all(bytes).await
 }
 
-/// Reads a length and bytes.
+/// Reads a length-prefixed block.
 pub async fn read_block<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Bytes> {
     let len = reader.read_u32().await? as usize;
     if len > HEADER_LIMIT {
-        return Err(invalid(format!("a block of {len} bytes")));
+        return Err(invalid(format!("block of {len} bytes is too large")));
     }
     let mut bytes = vec![0; len];
     reader.read_exact(&mut bytes).await?;
@@ -201,7 +202,7 @@ pub async fn read_block<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Byte
 /// Bytes of an archive in one chunk.
 const CHUNK: usize = 256 << 10;
 
-/// Sends an archive in chunks and says where it ends.
+/// Sends an archive in chunks, terminated by an empty chunk.
 pub async fn write_chunks<W: AsyncWrite + Unpin>(writer: &mut W, archive: File) -> io::Result<()> {
     let mut archive = tribune_env::read_file(archive)?;
     let mut chunk = vec![0; CHUNK];
@@ -217,9 +218,9 @@ pub async fn write_chunks<W: AsyncWrite + Unpin>(writer: &mut W, archive: File) 
 /// Reads the chunks of a snapshot as one stream. An end of the connection before the last chunk is an error.
 pub struct Chunks<R> {
     reader: R,
-    /// Bytes to come of the current chunk.
+    /// Bytes remaining in the current chunk.
     left: usize,
-    /// Bytes of the next length that have come.
+    /// The partially read length prefix of the next chunk.
     head: [u8; 4],
     have: usize,
     done: bool,

@@ -19,9 +19,9 @@ const MAX_SERVICE_FIELDS: usize = 1 << 19;
 /// Why an encoded resource is not decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CountError {
-    /// It is not a protobuf message.
+    /// The input is not a protobuf message.
     Malformed,
-    /// It has more than this many of the named values.
+    /// The resource has more than this many of the named values.
     TooMany(usize, &'static str),
 }
 

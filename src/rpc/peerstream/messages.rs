@@ -1,4 +1,5 @@
-//! The messages between peered clusters (`spec/mesh.md` 16.5), and what they carry in the terms of this house.
+//! Protobuf messages of the cluster peering stream (`spec/mesh.md` 16.5), and their conversion to
+//! catalog types.
 
 use super::count;
 use crate::subscribe::messages as wire;
@@ -12,18 +13,18 @@ use tribune_types::{CheckServiceNode, HealthCheck, Locality, Node, NodeService, 
 /// One message of a stream, from either side.
 #[derive(Clone, PartialEq, Message)]
 pub struct ReplicationMessage {
-    /// What it says.
+    /// The message content.
     #[prost(oneof = "Payload", tags = "1, 2, 3, 4, 5")]
     pub payload: Option<Payload>,
 }
 
-/// What a message says.
+/// The content of a [`ReplicationMessage`].
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Payload {
-    /// Who dials, and why it may.
+    /// Identifies and authenticates the dialer.
     #[prost(message, tag = "1")]
     Open(Open),
-    /// Asks for resources of a type, or says what became of one.
+    /// Subscribes to a resource type, or ACKs or NACKs a resource.
     #[prost(message, tag = "2")]
     Request(Request),
     /// A resource.
@@ -32,7 +33,7 @@ pub enum Payload {
     /// The peering was removed.
     #[prost(message, tag = "4")]
     Terminated(Nothing),
-    /// The sender is there.
+    /// Signals that the sender is alive.
     #[prost(message, tag = "5")]
     Heartbeat(Nothing),
 }
@@ -47,35 +48,35 @@ impl From<Payload> for ReplicationMessage {
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Nothing {}
 
-/// The first message of who dials.
+/// The dialer's first message.
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
 #[prost(skip_debug)]
 pub struct Open {
-    /// Id that the other side has given the peering.
+    /// The peering's ID in the accepting cluster.
     #[prost(string, tag = "1")]
     pub peer_id: String,
-    /// The secret of connections.
+    /// The secret that authenticates the stream.
     #[prost(string, tag = "2")]
     #[debug("{}", hidden(stream_secret))]
     pub stream_secret: String,
-    /// What the dialing cluster says of itself.
+    /// Information about the dialing cluster.
     #[prost(message, optional, tag = "3")]
     pub remote: Option<Remote>,
 }
 
-/// Asks for resources of a type, or says what became of one.
+/// Subscribes to a resource type, or ACKs or NACKs a resource.
 #[derive(Clone, PartialEq, Message)]
 pub struct Request {
-    /// Id that the other side has given the peering, in the requests with which a dialer begins.
+    /// The peering's ID in the accepting cluster. Set in the dialer's initial requests.
     #[prost(string, tag = "1")]
     pub peer_id: String,
-    /// The response that is answered; empty in a first request.
+    /// Nonce of the response being acknowledged; empty in the initial request.
     #[prost(string, tag = "2")]
     pub nonce: String,
     /// Type of the resources.
     #[prost(string, tag = "3")]
     pub url: String,
-    /// Why the resource could not be used.
+    /// Why the resource was rejected, if this is a NACK.
     #[prost(message, optional, tag = "5")]
     pub error: Option<Rejection>,
 }
@@ -94,19 +95,19 @@ pub struct Rejection {
 /// A resource.
 #[derive(Clone, PartialEq, Message)]
 pub struct Response {
-    /// Number of the response.
+    /// Sequence number that the ACK or NACK echoes.
     #[prost(string, tag = "1")]
     pub nonce: String,
     /// Type of the resource.
     #[prost(string, tag = "2")]
     pub url: String,
-    /// Its name.
+    /// Name of the resource.
     #[prost(string, tag = "3")]
     pub id: String,
     /// The resource.
     #[prost(message, optional, tag = "4")]
     pub resource: Option<Any>,
-    /// What is to be done with it.
+    /// The operation to apply to the resource.
     #[prost(int32, tag = "5")]
     pub operation: i32,
 }
@@ -117,7 +118,7 @@ const UPSERT: i32 = 1;
 /// `google.protobuf.Any`.
 #[derive(Clone, PartialEq, Message)]
 pub struct Any {
-    /// Its type.
+    /// The type URL.
     #[prost(string, tag = "1")]
     pub url: String,
     /// The encoded message.
@@ -128,18 +129,18 @@ pub struct Any {
 /// `google.rpc.Status`.
 #[derive(Clone, PartialEq, Message)]
 pub struct Status {
-    /// gRPC's number of an error.
+    /// The gRPC status code.
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// What is wrong.
+    /// The error message.
     #[prost(string, tag = "2")]
     pub message: String,
-    /// More of it.
+    /// Structured error details.
     #[prost(message, repeated, tag = "3")]
     pub details: Vec<Any>,
 }
 
-/// Where the leader is, in the details of a refusal.
+/// The leader's address, sent in the details of an error status.
 #[derive(Clone, PartialEq, Message)]
 pub struct LeaderAddress {
     /// `host:port`.
@@ -150,24 +151,24 @@ pub struct LeaderAddress {
 /// The type of [`LeaderAddress`].
 pub const LEADER_ADDRESS: &str = "type.googleapis.com/hashicorp.consul.internal.peerstream.LeaderAddress";
 
-/// Gives the secret of a token for one of connections.
+/// Exchanges a peering token's establishment secret for a stream secret.
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
 #[prost(skip_debug)]
 pub struct ExchangeSecretRequest {
-    /// Id that the other side has given the peering.
+    /// The peering's ID in the accepting cluster.
     #[prost(string, tag = "1")]
     pub peer_id: String,
-    /// The secret of the token.
+    /// The secret from the peering token.
     #[prost(string, tag = "2")]
     #[debug("{}", hidden(establishment_secret))]
     pub establishment_secret: String,
 }
 
-/// The secret of connections.
+/// The result of a secret exchange.
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
 #[prost(skip_debug)]
 pub struct ExchangeSecretResponse {
-    /// The secret.
+    /// The secret that authenticates streams.
     #[prost(string, tag = "1")]
     #[debug("{}", hidden(stream_secret))]
     pub stream_secret: String,
@@ -185,20 +186,20 @@ struct Texts {
     texts: Vec<String>,
 }
 
-/// What clusters tell each other of.
+/// The resource types that peered clusters replicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
     /// The instances of a service.
     Service,
-    /// The names of all services that the other side may use.
+    /// The names of all services exported to the peer.
     Services,
-    /// The roots of the sender.
+    /// The sender's CA roots.
     Roots,
-    /// Where the sender's servers are.
+    /// The addresses of the sender's servers.
     Addresses,
 }
 
-/// All of them in the order in which they are asked for, with the types of their resources.
+/// All topics in subscription order, with their type URLs.
 pub const TOPICS: [(Topic, &str); 4] = [
     (Topic::Service, "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedService"),
     (Topic::Services, "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedServiceList"),
@@ -207,32 +208,32 @@ pub const TOPICS: [(Topic, &str); 4] = [
 ];
 
 impl Topic {
-    /// The topic with resources of a type.
+    /// Returns the topic for a type URL.
     pub fn of(url: &str) -> Option<Topic> {
         TOPICS.iter().find(|(_, known)| *known == url).map(|(topic, _)| *topic)
     }
 
-    /// The type of its resources.
+    /// Returns the topic's type URL.
     pub fn url(self) -> &'static str {
         TOPICS.iter().find(|(topic, _)| *topic == self).map(|(_, url)| *url).expect("all topics are listed")
     }
 }
 
-/// What a response carries.
+/// A decoded resource.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Resource {
-    /// The instances of the service by whose name the response goes.
+    /// The instances of the service named by the response's ID.
     Service(Vec<CheckServiceNode>),
-    /// The names of all services that may be used.
+    /// The names of all exported services.
     Services(Vec<String>),
-    /// Roots.
+    /// The trust bundle.
     Roots(TrustBundle),
     /// Addresses of servers.
     Addresses(Vec<String>),
 }
 
 impl Resource {
-    /// What it is about.
+    /// Returns the resource's topic.
     pub fn topic(&self) -> Topic {
         match self {
             Resource::Service(_) => Topic::Service,
@@ -242,7 +243,7 @@ impl Resource {
         }
     }
 
-    /// The bytes of a resource.
+    /// Encodes the resource as protobuf.
     pub fn encode(&self) -> Vec<u8> {
         match self {
             Resource::Service(instances) => {
@@ -253,10 +254,10 @@ impl Resource {
         }
     }
 
-    /// Reads what a response carries.
+    /// Decodes the resource in a response.
     ///
     /// # Errors
-    /// What is wrong with it; the stream can go on.
+    /// Returns an error if the resource is invalid or exceeds a limit. The stream remains usable.
     pub fn read(response: &Response) -> Result<Resource, String> {
         let topic = Topic::of(&response.url).ok_or_else(|| format!("unexpected resource type {:?}", response.url))?;
         if response.operation != UPSERT {
@@ -288,7 +289,7 @@ impl Resource {
 }
 
 impl Response {
-    /// A response with a resource that was encoded.
+    /// Creates a response for an encoded resource.
     pub fn new(nonce: u64, topic: Topic, id: &str, value: Vec<u8>) -> Response {
         let url = topic.url().to_owned();
         let resource = Some(Any { url: url.clone(), value });
@@ -296,7 +297,8 @@ impl Response {
     }
 }
 
-/// An instance as it comes from another cluster. What only its own agents and proxies need is left out.
+/// Converts an imported instance, dropping the fields that only the exporting cluster's agents and
+/// proxies need.
 fn instance(from: wire::CheckServiceNode) -> CheckServiceNode {
     CheckServiceNode {
         node: Arc::new(node(from.node.unwrap_or_default())),

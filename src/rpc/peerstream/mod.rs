@@ -1,5 +1,5 @@
-//! The gRPC service by which peered clusters tell each other of their services (`spec/mesh.md` 16): both its ends. What is said
-//! is for the server to decide.
+//! Client and server of the cluster peering gRPC service (`spec/mesh.md` 16). The `server` crate
+//! decides which resources are sent.
 
 mod count;
 pub mod messages;
@@ -32,54 +32,54 @@ pub const NAME: &str = "hashicorp.consul.internal.peerstream.PeerStreamService";
 const STREAM: &str = "/hashicorp.consul.internal.peerstream.PeerStreamService/StreamResources";
 const EXCHANGE: &str = "/hashicorp.consul.internal.peerstream.PeerStreamService/ExchangeSecret";
 
-/// Largest message: a service with some thousand instances.
+/// Maximum message size in bytes, enough for a service with several thousand instances.
 const MESSAGE_LIMIT: usize = 8 << 20;
 
-/// Largest message with which a stranger may begin.
+/// Maximum size of the unauthenticated `ExchangeSecret` request, in bytes.
 const SECRET_LIMIT: usize = 64 << 10;
 
-/// Time for a connection with its handshake.
+/// Timeout for connecting, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for the exchange of secrets.
+/// Timeout for the secret exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Silence before a ping, and the time for its answer.
+/// Idle time before an HTTP/2 keepalive ping, and the timeout for its response.
 const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Messages that come; an error is the last one.
+/// Stream of received messages. An error ends it.
 pub type Incoming = BoxStream<'static, Result<ReplicationMessage, PeerError>>;
 
-/// Messages that go.
+/// Stream of messages to send.
 pub type Outgoing = BoxStream<'static, ReplicationMessage>;
 
-/// Why one cluster has not served another.
+/// An error in a peering call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerError {
-    /// What the other side decides by.
+    /// The machine-readable category.
     pub reason: PeerReason,
-    /// What people read.
+    /// The error message.
     pub text: String,
 }
 
-/// What a [`PeerError`] means.
+/// The category of a [`PeerError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerReason {
-    /// Another server leads; its address, if it is known.
+    /// The server is not the leader. Holds the leader's address, if known.
     NotLeader(Option<String>),
     /// The secret is wrong, or was used before.
     Denied,
-    /// There is no such peering any more.
+    /// The peering no longer exists.
     Gone,
-    /// The request makes no sense.
+    /// The request is invalid.
     Invalid,
-    /// Nobody could be reached, or the connection ended.
+    /// The peer is unreachable, or the connection ended.
     Away,
 }
 
 impl PeerError {
-    /// An error with its text.
+    /// Creates an error with a message.
     pub fn new(reason: PeerReason, text: impl Into<String>) -> PeerError {
         PeerError { reason, text: text.into() }
     }
@@ -121,21 +121,22 @@ impl From<GrpcStatus> for PeerError {
     }
 }
 
-/// A server as other clusters see it.
+/// The server-side handler of the peering service.
 pub trait Peers: Send + Sync + 'static {
-    /// Gives the secret of connections for that of a token.
+    /// Exchanges an establishment secret for a stream secret.
     fn exchange(&self, peer_id: String, establishment: String) -> BoxFuture<'_, Result<String, PeerError>>;
 
-    /// Takes up a stream whose first message is `open`, if it may be.
+    /// Authenticates and accepts a stream whose first message is `open`.
     fn accept(&self, open: Open, incoming: Incoming) -> BoxFuture<'_, Result<Outgoing, PeerError>>;
 }
 
-/// The service; clones share the server behind it. It can be mounted on any gRPC listener that speaks TLS.
+/// The peering gRPC service. Clones share the handler. It can be mounted on any gRPC listener with
+/// TLS.
 #[derive(Clone)]
 pub struct PeerStreams(Arc<dyn Peers>);
 
 impl PeerStreams {
-    /// The service of a server.
+    /// Creates the service for a handler.
     pub fn new(peers: Arc<dyn Peers>) -> PeerStreams {
         PeerStreams(peers)
     }
@@ -198,7 +199,7 @@ impl tonic::server::StreamingService<ReplicationMessage> for Stream {
         Box::pin(async move {
             let mut incoming = request.into_inner();
             let first = tokio::time::timeout(CONNECT_TIMEOUT, incoming.message()).await;
-            let first = first.map_err(|_| GrpcStatus::deadline_exceeded("no message came"))??;
+            let first = first.map_err(|_| GrpcStatus::deadline_exceeded("timed out waiting for the first message"))??;
             let Some(Payload::Open(open)) = first.and_then(|message| message.payload) else {
                 return Err(GrpcStatus::invalid_argument("first message when initiating a peering must be: Open"));
             };
@@ -216,10 +217,11 @@ fn errors(incoming: tonic::Streaming<ReplicationMessage>) -> Incoming {
 pub struct PeerClient(tonic::client::Grpc<Channel>);
 
 impl PeerClient {
-    /// Connects to `host:port`. The server proves by a certificate of one of these roots (PEM) that it has this name.
+    /// Connects to `host:port` and verifies that the server's certificate chains to one of `roots`
+    /// (PEM) and is valid for `server_name`.
     ///
     /// # Errors
-    /// Nobody is there, or somebody else.
+    /// Returns an error if the connection or the certificate verification fails.
     pub async fn connect(address: &str, roots: &[String], server_name: &str) -> Result<PeerClient, PeerError> {
         let away = |text: String| PeerError::new(PeerReason::Away, text);
         let tls = Clients::trusting(&pem::readable(roots)).get(false, Alpn::H2).map_err(away)?;
@@ -234,7 +236,7 @@ impl PeerClient {
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, dial(address, tls, name)).await;
         let stream = stream.map_err(|_| away(format!("{address}: i/o timeout")))?;
         let mut stream = Some(stream.map_err(|error| away(format!("{address}: {error}")))?);
-        // a lost connection is for the caller to replace: another server may lead by then
+        // Do not reconnect automatically: the caller redials, because the leader may have changed.
         let once = tower::service_fn(move |_: Uri| {
             let stream = stream.take().map(TokioIo::new);
             async move { stream.ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)) }
@@ -248,10 +250,10 @@ impl PeerClient {
         self.0.ready().await.map_err(|error| PeerError::new(PeerReason::Away, error.to_string()))
     }
 
-    /// Gives the secret of a token for one of connections.
+    /// Exchanges an establishment secret for a stream secret.
     ///
     /// # Errors
-    /// The refusal.
+    /// Returns an error if the peer rejects the request or does not respond in time.
     pub async fn exchange(&mut self, peer_id: &str, establishment: &str) -> Result<String, PeerError> {
         self.ready().await?;
         let (peer_id, establishment_secret) = (peer_id.to_owned(), establishment.to_owned());
@@ -259,14 +261,14 @@ impl PeerClient {
         let codec: ProstCodec<ExchangeSecretRequest, ExchangeSecretResponse> = ProstCodec::default();
         let answer = self.0.unary(request, PathAndQuery::from_static(EXCHANGE), codec);
         let answer = tokio::time::timeout(EXCHANGE_TIMEOUT, answer).await;
-        let answer = answer.map_err(|_| PeerError::new(PeerReason::Away, "no answer in time"))??;
+        let answer = answer.map_err(|_| PeerError::new(PeerReason::Away, "timed out waiting for the secret exchange"))??;
         Ok(answer.into_inner().stream_secret)
     }
 
     /// Opens a stream. `outgoing` begins with [`Payload::Open`].
     ///
     /// # Errors
-    /// The refusal.
+    /// Returns an error if the peer rejects the stream or is unreachable.
     pub async fn stream(&mut self, outgoing: Outgoing) -> Result<Incoming, PeerError> {
         self.ready().await?;
         let codec: ProstCodec<ReplicationMessage, ReplicationMessage> = ProstCodec::default();

@@ -1,5 +1,6 @@
-//! Calls that Consul client agents make beside event streams (`spec/rpc.md` 12): each is a method of this port that is asked as gRPC. Options of
-//! reads and what answers say of themselves are metadata there.
+//! Unary gRPC calls that Consul client agents make on the RPC port (`spec/rpc.md` 12). Each is
+//! translated to the equivalent net/rpc method. Query options and query metadata travel as gRPC
+//! metadata.
 
 use super::feed::refusal;
 use crate::codec;
@@ -19,17 +20,17 @@ use tribune_peering::{Instant, TrustBundle};
 use tribune_types::requests::{DcRequest, TransferLeaderRequest};
 use tribune_types::{QueryMeta, QueryOptions, Timestamp};
 
-/// A call and what it is answered with.
+/// The future returned by a handler.
 type Answer = BoxFuture<'static, Result<Answered, Status>>;
 
-/// What answers a call.
+/// A handler function.
 type Call = fn(Asked) -> Answer;
 
 const PEERING: &str = "hashicorp.consul.internal.peering.PeeringService";
 const ENTRIES: &str = "hashicorp.consul.internal.configentry.ConfigEntryService";
 const OPERATOR: &str = "hashicorp.consul.internal.operator.OperatorService";
 
-/// Service, method, and how it is asked.
+/// Service name, method name and handler of each call.
 const CALLS: [(&str, &str, Call); 9] = [
     (PEERING, "TrustBundleListByService", |asked| Box::pin(trust_bundles(asked))),
     (PEERING, "TrustBundleRead", |asked| Box::pin(trust_bundle(asked))),
@@ -42,12 +43,12 @@ const CALLS: [(&str, &str, Call); 9] = [
     (OPERATOR, "TransferLeader", |asked| Box::pin(transfer_leader(asked))),
 ];
 
-/// The path of each call.
+/// Returns the path of each call.
 pub fn paths() -> impl Iterator<Item = String> {
     CALLS.into_iter().map(|(service, method, _)| format!("/{service}/{method}"))
 }
 
-/// A call as the gRPC library hands it over.
+/// Adapts a handler function to tonic's unary service.
 pub struct Handler {
     call: Call,
     service: Arc<dyn Service>,
@@ -55,7 +56,7 @@ pub struct Handler {
 }
 
 impl Handler {
-    /// Who answers at a path, if anybody does.
+    /// Returns the handler for a path, if there is one.
     pub fn find(path: &str, service: &Arc<dyn Service>, from: SocketAddr) -> Option<Handler> {
         let path = path.trim_start_matches('/').split_once('/')?;
         let (.., call) = CALLS.into_iter().find(|(service, method, _)| (*service, *method) == path)?;
@@ -81,12 +82,12 @@ impl tonic::server::UnaryService<Bytes> for Handler {
     }
 }
 
-/// The options of a read. Their names are those of the fields, in lower case.
+/// Parses query options from gRPC metadata. The keys are the lowercased field names.
 fn options(metadata: &MetadataMap) -> Result<QueryOptions, Status> {
     fn value<T: FromStr + Default>(metadata: &MetadataMap, name: &str) -> Result<T, Status> {
         let Some(text) = metadata.get(name) else { return Ok(T::default()) };
         let value = text.to_str().ok().and_then(|text| text.parse().ok());
-        value.ok_or_else(|| Status::invalid_argument(format!("the metadata {name} cannot be read")))
+        value.ok_or_else(|| Status::invalid_argument(format!("invalid value for metadata {name}")))
     }
     Ok(QueryOptions {
         token: value(metadata, "token")?,
@@ -99,7 +100,7 @@ fn options(metadata: &MetadataMap) -> Result<QueryOptions, Status> {
     })
 }
 
-/// Says of an answer what a read answer brings back.
+/// Writes query metadata to the gRPC response metadata.
 fn describe(meta: &QueryMeta, metadata: &mut MetadataMap) {
     let values = [
         ("index", meta.index.to_string()),
@@ -108,7 +109,7 @@ fn describe(meta: &QueryMeta, metadata: &mut MetadataMap) {
         ("resultsfilteredbyacls", meta.results_filtered_by_acls.to_string()),
     ];
     for (name, value) in values {
-        metadata.insert(name, AsciiMetadataValue::try_from(value).expect("numbers and words are ASCII"));
+        metadata.insert(name, AsciiMetadataValue::try_from(value).expect("numbers and booleans are ASCII"));
     }
 }
 
@@ -140,7 +141,7 @@ impl Asked {
         match self.service.call(M::NAME, body, self.from).await {
             Called::Reply(reply) => codec::reply(&reply).map_err(|error| Status::internal(error.to_string())),
             Called::Failed(error) => Err(refusal(error)),
-            Called::Unknown => Err(Status::unimplemented(format!("there is no method {}", M::NAME))),
+            Called::Unknown => Err(Status::unimplemented(format!("unknown method {}", M::NAME))),
             Called::Undecodable(text) => Err(Status::internal(text)),
         }
     }
@@ -162,7 +163,7 @@ struct TrustBundlesResponse {
     bundles: Vec<TrustBundle>,
 }
 
-/// The first field of these is the name of a peering.
+/// Any request whose first field is the name of a peering.
 #[derive(Clone, PartialEq, Message)]
 struct Named {
     #[prost(string, tag = "1")]
@@ -185,7 +186,7 @@ async fn trust_bundles(asked: Asked) -> Result<Answered, Status> {
     Answered::new(&response, meta)
 }
 
-/// The answer has the form of a list with at most one element.
+/// The response is encoded like a list with at most one element.
 async fn trust_bundle(asked: Asked) -> Result<Answered, Status> {
     let Named { name } = asked.message()?;
     let (response, meta) = bundles(&asked, peering::TrustBundleQuery { name, ..Default::default() }).await?;
@@ -194,14 +195,14 @@ async fn trust_bundle(asked: Asked) -> Result<Answered, Status> {
 
 #[derive(Clone, PartialEq, Message)]
 struct PeeringsResponse {
-    /// Each is the row and, behind it, what is known of its connection.
+    /// Each element is an encoded peering followed by its encoded stream status.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     peerings: Vec<Bytes>,
     #[prost(uint64, tag = "2")]
     index: u64,
 }
 
-/// What is known of the connection to a peer.
+/// The stream status field of a peering.
 #[derive(Clone, PartialEq, Message)]
 struct Connection {
     #[prost(message, optional, tag = "13")]
@@ -248,11 +249,11 @@ async fn peerings(asked: Asked) -> Result<Answered, Status> {
     Answered::new(&PeeringsResponse { peerings, index: meta.index }, meta)
 }
 
-/// The answer has the form of a list without an index.
+/// The response is encoded like a list without an index.
 async fn peering(asked: Asked) -> Result<Answered, Status> {
     let Named { name } = asked.message()?;
     if name.is_empty() {
-        return Err(Status::invalid_argument("the name of the peering is missing"));
+        return Err(Status::invalid_argument("missing peering name"));
     }
     let (peerings, meta) = find_peerings(&asked, name).await?;
     Answered::new(&PeeringsResponse { peerings, index: 0 }, meta)
@@ -328,7 +329,7 @@ struct ExportsResponse {
 struct Export {
     #[prost(string, tag = "1")]
     service: String,
-    /// Callers rely on it being there.
+    /// Clients require this field to be present.
     #[prost(message, optional, tag = "3")]
     consumers: Option<Consumers>,
 }
@@ -352,6 +353,6 @@ async fn exported_services(asked: Asked) -> Result<Answered, Status> {
 async fn transfer_leader(asked: Asked) -> Result<Answered, Status> {
     let (Named { name: id }, token) = (asked.message()?, asked.options.token.clone());
     asked.ask::<OperatorRaftTransferLeader>(TransferLeaderRequest { id, token, ..Default::default() }).await?;
-    // whoever is refused gets an error
+    // Failure is reported as an error, so the success flag is always true.
     Answered::new(&true, QueryMeta::default())
 }

@@ -1,4 +1,4 @@
-//! Rows of the catalog as messages.
+//! Converts catalog rows to the protobuf messages of event streams.
 
 use super::messages as wire;
 use serde_json::Value;
@@ -18,7 +18,7 @@ impl From<&CheckServiceNode> for wire::CheckServiceNode {
     }
 }
 
-/// Numbers of the catalog are Go's `int`; those of messages have 32 bits.
+/// Clamps a catalog number (Go's `int`) to the 32 bits of a protobuf field.
 fn small(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(if number < 0 { i32::MIN } else { i32::MAX })
 }

@@ -1,4 +1,5 @@
-//! The events of one subject: one task follows the state, any number of subscribers share its diffs and encodings.
+//! Event feed for one subject. A single task watches the state, and all subscribers share its diffs
+//! and encoded events.
 
 use super::messages::{self as wire, Event, Op, Payload, ServiceHealthUpdate};
 use crate::grpc_limits::status_message;
@@ -22,24 +23,25 @@ use tribune_types::{CheckServiceNode, Error, ErrorKind, GoDuration, Index, Node,
 /// Events that a subscriber may lag behind before it has to start again.
 const BACKLOG: usize = 256;
 
-/// Longest wait for a change in one look at the state.
+/// Wait time of each blocking query.
 const LOOK: GoDuration = GoDuration::secs(600);
 
-/// Nothing new comes after this time only when the state was replaced or the server stops.
+/// A blocking query returns unchanged before this time only if the state was replaced or the server
+/// is stopping.
 const SHORTEST_LOOK: Duration = Duration::from_secs(300);
 
-/// A feed is about the answers to this request.
+/// The query that a feed watches.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Hash)]
 pub struct Subject {
     /// Mesh-capable endpoints instead of the instances themselves.
     pub connect: bool,
     /// Service name.
     pub service: String,
-    /// The cluster that it belongs to; empty for this one.
+    /// The peer that the service is imported from; empty for the local cluster.
     pub peer: String,
-    /// Datacenter; empty for the own one.
+    /// Datacenter; empty for the local one.
     pub datacenter: String,
-    /// Secret of the subscriber.
+    /// The subscriber's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
@@ -73,7 +75,7 @@ pub struct Feeds {
 /// Node and instance id.
 type Identity = (String, String);
 
-/// What subscribers of one subject see.
+/// The shared feed of one subject.
 struct Feed {
     subject: Subject,
     state: Mutex<State>,
@@ -84,12 +86,12 @@ struct Feed {
 struct State {
     /// Index of the last event.
     event: Index,
-    /// The rows are those of this index too.
+    /// Latest index at which the rows are known to be current.
     index: Index,
     rows: BTreeMap<Identity, Row>,
-    /// The snapshot of this state, once somebody has asked for it.
+    /// The encoded snapshot of this state, built on first use.
     snapshot: Option<Arc<[Bytes]>>,
-    /// Ends when the feed does.
+    /// Broadcasts events; `None` once the feed has ended.
     live: Option<broadcast::Sender<Bytes>>,
 }
 
@@ -99,20 +101,21 @@ struct Row {
 }
 
 impl Feeds {
-    /// Feeds from the state of this server.
+    /// Creates an empty set of feeds backed by `service`.
     pub fn new(service: Arc<dyn Service>) -> Feeds {
         Feeds { service, open: Arc::default() }
     }
 
-    /// The server behind the feeds.
+    /// Returns the service that backs the feeds.
     pub fn service(&self) -> &Arc<dyn Service> {
         &self.service
     }
 
-    /// A subscriber's stream: a snapshot unless `index` is that of the newest event, then what changes.
+    /// Returns a subscriber's stream: a snapshot, unless `index` is that of the newest event,
+    /// followed by changes.
     ///
     /// # Errors
-    /// Why the subject cannot be read.
+    /// Returns an error if the subject cannot be read.
     pub async fn subscribe(&self, subject: Subject, index: Index) -> Result<Events, Status> {
         let found = self.open.lock().get(&subject).and_then(Weak::upgrade);
         if let Some(events) = found.and_then(|feed| Feed::events(&feed, index)) {
@@ -123,7 +126,7 @@ impl Feeds {
         Feed::events(&feed, index).ok_or_else(restart)
     }
 
-    /// The feed of a subject; a new one begins with `view`.
+    /// Returns the feed of a subject, starting a new one from `view` if needed.
     fn feed(&self, subject: Subject, view: HealthView) -> Arc<Feed> {
         let mut open = self.open.lock();
         let running = |feed: &Arc<Feed>| feed.state.lock().live.is_some();
@@ -143,7 +146,7 @@ impl Feeds {
         feed
     }
 
-    /// Feeds with subscribers.
+    /// Returns the number of open feeds.
     #[cfg(test)]
     pub fn len(&self) -> usize {
         self.open.lock().len()
@@ -163,7 +166,8 @@ impl Drop for Feed {
 }
 
 impl Feed {
-    /// What a subscriber that has everything up to `index` gets to read; none when the feed has ended.
+    /// Returns the stream for a subscriber that is current up to `index`, or `None` if the feed has
+    /// ended.
     fn events(feed: &Arc<Feed>, index: Index) -> Option<Events> {
         let mut state = feed.state.lock();
         let live = state.live.as_ref()?.subscribe();
@@ -175,7 +179,7 @@ impl Feed {
             first.extend(state.snapshot().iter().cloned());
         }
         drop(state);
-        // the feed lives as long as somebody reads it
+        // Each subscriber's stream keeps the feed alive.
         let following = stream::unfold(Some((feed.clone(), live)), |following| async move {
             let (feed, mut live) = following?;
             match live.recv().await {
@@ -198,7 +202,7 @@ impl State {
         }
     }
 
-    /// An event per instance, and the one that ends the snapshot.
+    /// Returns one event per instance, followed by the end-of-snapshot event.
     fn snapshot(&mut self) -> Arc<[Bytes]> {
         let State { index, rows, snapshot, .. } = self;
         let made = snapshot.get_or_insert_with(|| {
@@ -208,7 +212,7 @@ impl State {
         made.clone()
     }
 
-    /// The view has the same rows.
+    /// Returns whether `view` has the same rows as this state.
     fn shows(&self, view: &HealthView) -> bool {
         let nodes = &view.instances.nodes;
         let known =
@@ -216,7 +220,7 @@ impl State {
         nodes.len() == self.rows.len() && nodes.iter().all(known)
     }
 
-    /// Takes a newer view and tells the subscribers what is different.
+    /// Applies a newer view and broadcasts the differences.
     fn advance(&mut self, view: &HealthView) {
         self.index = view.index;
         self.snapshot = None;
@@ -242,7 +246,7 @@ impl State {
         };
         self.event = view.index;
         if let Some(live) = &self.live {
-            // nobody may be listening just now
+            // There may be no receivers at the moment.
             let _ = live.send(event);
         }
     }
@@ -259,7 +263,7 @@ fn identity(row: &CheckServiceNode) -> Identity {
     (row.node.node.clone(), row.service.id.clone())
 }
 
-/// Rows are shared with the state as long as they do not change.
+/// Compares by pointer first, because unchanged rows are shared with the state store.
 fn equal<T: PartialEq>(one: &Arc<T>, other: &Arc<T>) -> bool {
     Arc::ptr_eq(one, other) || one == other
 }
@@ -270,7 +274,7 @@ fn same(one: &CheckServiceNode, other: &CheckServiceNode) -> bool {
     checks && equal(&one.node, &other.node) && equal(&one.service, &other.service)
 }
 
-/// Follows the state until the feed has no subscribers or cannot go on.
+/// Watches the state until the feed has no subscribers or must be reset.
 async fn follow(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, mut seen: Index) {
     loop {
         let asked = Instant::now();
@@ -283,7 +287,8 @@ async fn follow(service: Arc<dyn Service>, feed: Weak<Feed>, subject: Subject, m
                 state.advance(&view);
             }
             Ok(view) if view.index == seen && asked.elapsed() >= SHORTEST_LOOK && state.shows(&view) => {}
-            // also when the subscriber's permissions have changed: it begins again with what it may see now
+            // This includes changed permissions: subscribers restart with a newly filtered
+            // snapshot.
             _ => {
                 state.live = None;
                 return;
@@ -296,7 +301,7 @@ fn encoded(index: Index, payload: Payload) -> Bytes {
     Bytes::from(Event { index, payload: Some(payload) }.encode_to_vec())
 }
 
-/// A field with contents that are encoded already.
+/// Appends a length-delimited field whose contents are already encoded.
 fn field(tag: u32, contents: &[u8], into: &mut BytesMut) {
     encode_key(tag, WireType::LengthDelimited, into);
     encode_varint(contents.len() as u64, into);
@@ -329,7 +334,7 @@ fn deregistered(index: Index, instance: &CheckServiceNode) -> Bytes {
     encoded(index, Payload::ServiceHealth(Box::new(update)))
 }
 
-/// Several events of one index in one.
+/// Encodes several events of one index as a batch event.
 fn batch(index: Index, events: &[Bytes]) -> Bytes {
     let mut inner = BytesMut::new();
     events.iter().for_each(|event| field(1, event, &mut inner));
@@ -340,12 +345,12 @@ fn batch(index: Index, events: &[Bytes]) -> Bytes {
     event.freeze()
 }
 
-/// The subscriber has to begin again with nothing.
+/// Returns the status that makes a subscriber discard its view and resubscribe.
 fn restart() -> Status {
     Status::aborted("stream reset, request a new snapshot")
 }
 
-/// An error as gRPC has it.
+/// Converts an error to a gRPC status.
 pub(super) fn refusal(error: Error) -> Status {
     let message = status_message(&error.text);
     match error.kind {

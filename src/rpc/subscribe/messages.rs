@@ -1,10 +1,10 @@
-//! The messages of event streams, as far as service health needs them (`spec/rpc.md` 12).
+//! Protobuf messages of event streams, limited to what service health needs (`spec/rpc.md` 12).
 
 use prost::{Enumeration, Message, Oneof};
 use std::collections::BTreeMap;
 use tribune_types::secret::hidden;
 
-/// What a subscriber asks for.
+/// A subscription request.
 #[derive(Clone, PartialEq, Message, derive_more::Debug)]
 #[prost(skip_debug)]
 pub struct SubscribeRequest {
@@ -27,7 +27,7 @@ pub struct SubscribeRequest {
     pub subject: Option<Subject>,
 }
 
-/// What a subscription is about.
+/// The subject of a subscription.
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Subject {
     /// Everything of the topic.
@@ -45,7 +45,7 @@ pub struct NamedSubject {
     pub peer_name: String,
 }
 
-/// The topics that the reference knows.
+/// The topics that Consul defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Topic {
@@ -83,7 +83,7 @@ pub enum Payload {
     /// The snapshot is complete.
     #[prost(bool, tag = "2")]
     EndOfSnapshot(bool),
-    /// What the subscriber has is to be forgotten; a snapshot follows.
+    /// The subscriber must discard its view; a snapshot follows.
     #[prost(bool, tag = "3")]
     NewSnapshotToFollow(bool),
     #[prost(message, tag = "4")]

@@ -1,8 +1,8 @@
-//! Event streams on the server port: gRPC `subscribe.StateChangeSubscription/Subscribe` for the health of services
-//! (`spec/rpc.md` 12), and what else client agents ask as gRPC ([`calls`]).
+//! The streaming backend: gRPC `subscribe.StateChangeSubscription/Subscribe` for service health on
+//! the RPC port (`spec/rpc.md` 12). The other gRPC calls of client agents are in [`calls`].
 //!
-//! A client agent keeps one HTTP/2 connection to one server and a stream on it for every service that it watches. Subscribers
-//! of one service share one [`feed`]: what changed is found and encoded once, however many there are.
+//! A client agent keeps one HTTP/2 connection to one server, with one stream per watched service.
+//! Subscribers of a service share one [`feed`], so each change is diffed and encoded only once.
 
 mod calls;
 mod convert;
@@ -37,10 +37,11 @@ const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
 /// Maximum subscription request. It needs no token, and its strings are held for as long as the stream is open.
 const MAX_SUBSCRIPTION_BYTES: usize = 16 << 10;
 
-/// Streams of one connection: one per service that an agent watches.
+/// Maximum concurrent streams per connection. An agent opens one per watched service.
 const STREAMS: u32 = 8192;
 
-/// Silence on a connection before a ping, and how long its answer may take. Clients ping by themselves every 30 s.
+/// Idle time before a keepalive ping, and the timeout for its response. Clients send their own
+/// pings every 30 s.
 const PING_AFTER: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -56,7 +57,8 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    /// Streams of what `service` says; when they are not `offered`, subscribers are told so.
+    /// Creates the streaming service. If it is not `enabled`, subscriptions fail with
+    /// `UNIMPLEMENTED`.
     pub(super) fn new(service: Arc<dyn Service>, offered: bool) -> Arc<Streams> {
         Arc::new(Streams { feeds: Feeds::new(service), offered })
     }
@@ -137,15 +139,15 @@ impl Streams {
     }
 }
 
-/// What a caller is told for whom there is no place.
+/// Returns the response for a call that exceeds the port's stream limit.
 fn full() -> hyper::Response<Body> {
     Status::resource_exhausted("too many streams on this port").into_http()
 }
 
-/// The streams of a connection, and what they take of those of the port.
+/// A connection's number of open streams, and its share of the port's stream budget.
 type StreamSlots = Arc<Mutex<(usize, Share)>>;
 
-/// A stream among them.
+/// Guard that counts one open stream.
 struct StreamSlot(StreamSlots);
 
 impl StreamSlot {
@@ -166,7 +168,7 @@ impl Drop for StreamSlot {
     }
 }
 
-/// The method, as the gRPC library calls it.
+/// Adapts `Subscribe` to tonic's server streaming service.
 struct Subscription(Arc<Streams>, Option<StreamSlot>);
 
 impl tonic::server::ServerStreamingService<Bytes> for Subscription {
@@ -188,7 +190,8 @@ impl tonic::server::ServerStreamingService<Bytes> for Subscription {
     }
 }
 
-/// Messages are bytes here: events are encoded once for all subscribers, and calls decode their own.
+/// Pass-through codec: events are encoded once for all subscribers, and unary calls decode their
+/// own requests.
 struct PlainCodec;
 
 impl Codec for PlainCodec {

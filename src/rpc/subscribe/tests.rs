@@ -35,7 +35,7 @@ impl Service for Fake {
             if method != PeeringTrustBundles::NAME {
                 return Called::Unknown;
             }
-            let asked: TrustBundleQuery = msgpack::from_slice(&body).expect("a question");
+            let asked: TrustBundleQuery = msgpack::from_slice(&body).expect("a valid request");
             if asked.query.token != "secret" {
                 return Called::Failed(Error::denied("no service:write"));
             }
@@ -49,7 +49,7 @@ impl Service for Fake {
             };
             let meta = QueryMeta { index: 7, known_leader: true, ..QueryMeta::default() };
             let reply = IndexedTrustBundles { bundles: vec![bundle], meta };
-            Called::Reply(msgpack::to_vec(&reply).expect("an answer").into())
+            Called::Reply(msgpack::to_vec(&reply).expect("the reply encodes").into())
         })
     }
 
@@ -192,7 +192,7 @@ async fn many_subscribers_of_one_service_share_one_look_at_each_change() {
         assert_eq!(next(stream).await, (12, "+n3/web:passing,-n1/web:,-n2/web:".into()));
     }
     let looks = served.fake.looks.load(Ordering::SeqCst) - before;
-    assert!(looks <= 2, "{looks} looks for two changes");
+    assert!(looks <= 2, "{looks} queries for two changes");
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn a_subscriber_resumes_where_it_was_or_starts_anew() {
         let events = [next(&mut other).await, next(&mut other).await, next(&mut other).await];
         assert_eq!(events, [(8, "new".into()), (8, "+n1/web:warning".into()), (8, "end".into())]);
     }
-    // an index that moves without a difference is as good as the last event
+    // An index that advances without a change produces no event.
     served.set(view(10, &[row("n1", "web", "warning")]));
     served.set(view(11, &[row("n1", "web", "passing")]));
     assert_eq!(next(&mut current).await, (11, "+n1/web:passing".into()));
@@ -325,7 +325,7 @@ fn rows_keep_their_fields() {
     assert_eq!(definition.header["h"].value, ["v"]);
 }
 
-/// Calls a method about peers with the bytes of a message, and with the metadata that client agents send.
+/// Calls a peering method with an encoded message and the metadata that client agents send.
 async fn call(served: &Served, token: &str, method: &str, message: &'static [u8]) -> Result<Response<Bytes>, Status> {
     let mut grpc = tonic::client::Grpc::new(served.channel().await);
     grpc.ready().await.expect("connected");
@@ -342,7 +342,7 @@ async fn call(served: &Served, token: &str, method: &str, message: &'static [u8]
 #[tokio::test]
 async fn client_agents_ask_for_the_roots_of_peers_beside_their_streams() {
     let served = served(false).await;
-    let answer = call(&served, "secret", "TrustBundleListByService", b"\x0a\x03web").await.expect("answered");
+    let answer = call(&served, "secret", "TrustBundleListByService", b"\x0a\x03web").await.expect("the call succeeds");
     assert_eq!(answer.metadata().get("index").map(|index| index.as_bytes()), Some(&b"7"[..]));
     // the index, then a bundle: domain, name of the peer, one root
     assert_eq!(&answer.into_inner()[..], b"\x08\x07\x12\x0d\x0a\x02td\x12\x04west\x22\x01R");

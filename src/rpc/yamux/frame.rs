@@ -1,15 +1,15 @@
-//! The twelve bytes in front of every frame.
+//! The 12-byte yamux frame header.
 
 /// Length of a header.
 pub const HEADER: usize = 12;
 
-/// Opens a stream; asks, on a ping.
+/// Opens a stream, or marks a ping request.
 pub const SYN: u16 = 1;
-/// Accepts a stream; answers, on a ping.
+/// Accepts a stream, or marks a ping response.
 pub const ACK: u16 = 2;
 /// No more data from this side.
 pub const FIN: u16 = 4;
-/// Aborts or refuses a stream.
+/// Resets or rejects a stream.
 pub const RST: u16 = 8;
 
 /// Types of frames.
@@ -17,7 +17,7 @@ pub const RST: u16 = 8;
 pub enum FrameKind {
     /// Carries payload.
     Data,
-    /// Raises the receiver's grant; with length 0 only flags count.
+    /// Window update. With length 0 it only carries flags.
     Window,
     /// Keep-alive.
     Ping,
@@ -41,7 +41,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// The bytes on the wire.
+    /// Encodes the header.
     pub fn encode(&self) -> [u8; HEADER] {
         let mut bytes = [0; HEADER];
         bytes[1] = self.kind as u8;

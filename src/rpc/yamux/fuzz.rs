@@ -1,4 +1,4 @@
-//! A session's state under any order of frames and calls, for `tribune_fuzzing`.
+//! Fuzz target for `tribune_fuzzing`: drives a session with arbitrary frames and calls.
 
 use super::Limits;
 use super::frame::HEADER;
@@ -7,7 +7,8 @@ use bytes::BytesMut;
 use std::task::{Context, Waker};
 use tokio::io::ReadBuf;
 
-/// Every step is a byte that chooses, and what it needs: how many bytes arrive, or what the owner of a stream does.
+/// Interprets `data` as steps. Each step's byte selects a stream operation or how many bytes
+/// arrive.
 pub fn session(data: &[u8]) {
     let limits = Limits { backlog: 4, streams: 8, ..Limits::default() };
     let Some((side, mut rest)) = data.split_first() else { return };

@@ -1,8 +1,8 @@
-//! Many streams over one connection (`spec/rpc.md` 3): a session has a driver that reads and writes frames, and streams that
-//! are read and written like sockets.
+//! Yamux stream multiplexing (`spec/rpc.md` 3). A session has a driver that reads and writes
+//! frames, and streams that behave like sockets.
 //!
-//! All state of a session stands behind one lock that is held for moments only. Frames of all streams collect in one buffer
-//! which the driver writes at once, so that many small calls share a system call.
+//! All session state is behind one briefly held lock. Frames of all streams collect in one buffer
+//! that the driver writes in a batch, so many small calls share a system call.
 
 mod frame;
 pub(super) mod fuzz;
@@ -26,30 +26,32 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tribune_telemetry::limits as exceeded;
 
-/// Bytes that a sender may have under way per stream and direction.
+/// Flow control window per stream and direction, in bytes.
 const WINDOW: u32 = 256 << 10;
 
-/// Bytes read from the connection at once.
+/// Bytes reserved for each read from the connection.
 const READ: usize = 32 << 10;
 
-/// A written buffer that grew beyond this is given back.
+/// A write buffer that grew beyond this size is freed after use.
 const KEPT_OUT: usize = 512 << 10;
 
-/// All frames that were taken up together may take so many times the patience.
+/// Writing one batch of frames may take this multiple of the I/O timeout.
 const WRITES: u32 = 6;
 
 /// Limits of a session.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Streams of the peer that wait to be taken up, and streams of ours that wait for an answer.
+    /// Maximum number of incoming streams not yet accepted, and of outgoing streams not yet
+    /// acknowledged.
     pub backlog: usize,
-    /// Streams at once.
+    /// Maximum number of concurrent streams.
     pub streams: usize,
     /// Time between two pings.
     pub ping: Duration,
-    /// Longest wait for the answer to a ping, and for a blocked write.
+    /// Timeout for a ping response and for a blocked write.
     pub patience: Duration,
-    /// Received bytes of all streams together that nobody has read; with more, nothing is read from the connection.
+    /// Maximum unread bytes across all streams. Beyond it, reading from the connection stops
+    /// (backpressure).
     pub unread: usize,
 }
 
@@ -57,7 +59,8 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             backlog: 256,
-            // a call that waits has one: client agents come to thousands, and an idle one costs some 2 KiB
+            // Each blocking query holds a stream, so client agents need thousands. An idle one
+            // costs about 2 KiB.
             streams: 8 << 10,
             ping: Duration::from_secs(30),
             patience: Duration::from_secs(10),
@@ -66,7 +69,7 @@ impl Default for Limits {
     }
 }
 
-/// Why there is no session, or no stream, any more.
+/// The reason why a session or stream ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
     /// The connection ended.
@@ -75,10 +78,10 @@ pub enum Ended {
     /// This side closed the session.
     #[error("session shutdown")]
     Shutdown,
-    /// The peer broke the rules.
+    /// The peer violated the protocol.
     #[error("session shutdown: protocol error")]
     Confused,
-    /// A ping was not answered.
+    /// The peer did not respond to a ping.
     #[error("session shutdown: keepalive timeout")]
     Silent,
     /// A write was blocked too long.
@@ -87,7 +90,7 @@ pub enum Ended {
     /// The peer aborted the stream.
     #[error("stream reset")]
     Reset,
-    /// There are no more streams to be had.
+    /// Stream IDs ran out, or the peer sent `GoAway`.
     #[error("session shutdown: no more streams")]
     Exhausted,
 }
@@ -103,20 +106,20 @@ struct Shared {
     state: Mutex<State>,
     /// Frames wait to be written.
     out: Notify,
-    /// Streams of the peer wait.
+    /// Incoming streams are waiting to be accepted.
     incoming: Notify,
-    /// Streams of ours were answered.
+    /// Outgoing streams were acknowledged.
     answered: Notify,
-    /// A ping was answered.
+    /// A ping response arrived.
     pong: Notify,
-    /// Someone closes the session.
+    /// The session is being closed.
     close: Notify,
     /// Streams were read, and the connection may be read again.
     drained: Notify,
 }
 
 impl Shared {
-    /// Changes the state and tells the driver about new frames.
+    /// Mutates the state and wakes the driver if it has new work.
     fn with<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
         let (result, news, drained) = {
             let mut state = self.state.lock();
@@ -146,7 +149,7 @@ impl Shared {
 pub struct Session(Arc<Shared>);
 
 impl Session {
-    /// The connecting side, and the driver that must run for anything to happen.
+    /// Creates the client side of a session and its driver, which must be polled to make progress.
     pub fn client<T>(io: T, limits: Limits) -> (Session, impl Future<Output = Ended> + Send)
     where
         T: AsyncRead + AsyncWrite + Send + Unpin,
@@ -154,13 +157,13 @@ impl Session {
         Session::new(io, true, limits)
     }
 
-    /// Lets the peer's streams count as `places`.
+    /// Counts the peer's streams against a stream budget.
     pub fn within(self, places: Share) -> Session {
         self.0.state.lock().places = Some(places);
         self
     }
 
-    /// The accepting side, and its driver.
+    /// Creates the server side of a session and its driver.
     pub fn server<T>(io: T, limits: Limits) -> (Session, impl Future<Output = Ended> + Send)
     where
         T: AsyncRead + AsyncWrite + Send + Unpin,
@@ -184,10 +187,10 @@ impl Session {
         (Session(shared.clone()), drive(io, EndOnDrop(shared), limits))
     }
 
-    /// Opens a stream; waits while too many are unanswered.
+    /// Opens a stream. Waits while too many streams are unacknowledged.
     ///
     /// # Errors
-    /// The session has ended or takes no more streams.
+    /// Returns an error if the session has ended or cannot open more streams.
     pub async fn open(&self) -> Result<Stream, Ended> {
         loop {
             let answered = self.0.answered.notified();
@@ -198,7 +201,7 @@ impl Session {
         }
     }
 
-    /// Takes up the next stream of the peer; `None` when the session has ended.
+    /// Accepts the peer's next stream. Returns `None` once the session has ended.
     pub async fn accept(&self) -> Option<Stream> {
         loop {
             let (id, ended) = self.0.with(|state| (state.accept(), state.ended.is_some()));
@@ -210,7 +213,7 @@ impl Session {
         }
     }
 
-    /// Why the session has ended, if it has.
+    /// Returns why the session ended, or `None` if it is open.
     pub fn ended(&self) -> Option<Ended> {
         self.0.state.lock().ended
     }
@@ -222,7 +225,7 @@ impl Session {
     }
 }
 
-/// Whatever happens to the driver, nobody waits for it for ever.
+/// Ends the session when the driver is dropped, so that no stream waits forever.
 struct EndOnDrop(Arc<Shared>);
 
 impl Drop for EndOnDrop {
@@ -279,11 +282,12 @@ async fn write<W: AsyncWrite + Unpin>(writer: &mut W, shared: &Shared, patience:
         shared.state.lock().take_out(&mut out);
         if out.is_empty() {
             shared.out.notified().await;
-            // a task that is woken runs next: without this each frame had a system call of its own, however many callers were ready
+            // Tokio runs a woken task next. Yield so that other ready callers can add frames to
+            // this system call.
             tokio::task::yield_now().await;
             continue;
         }
-        // a peer that takes a byte now and then is blocked as well
+        // The overall deadline also catches a peer that reads only an occasional byte.
         let deadline = Instant::now() + WRITES * patience;
         while !out.is_empty() {
             match timeout_at(deadline.min(Instant::now() + patience), writer.write_buf(&mut out)).await {
@@ -337,12 +341,12 @@ impl Stream {
         poll_fn(move |cx| shared.state.lock().poll_gone(id, cx))
     }
 
-    /// True while another call may be made on it.
+    /// Returns whether the stream can be reused for another call.
     pub fn is_idle(&self) -> bool {
         self.shared.state.lock().is_idle(self.id)
     }
 
-    /// Says that nothing more will be written.
+    /// Half-closes the stream by sending FIN.
     pub fn finish(&self) {
         self.shared.with(|state| state.finish(self.id));
     }

@@ -1,4 +1,5 @@
-//! What both ends of a session know: streams, windows, and the frames that wait to be written. No I/O here.
+//! The yamux session state machine, without I/O: streams, flow control windows and the outgoing
+//! frame queue.
 
 use super::frame::{ACK, FIN, FrameKind, HEADER, Header, RST, SYN};
 use super::{Ended, Limits, WINDOW};
@@ -8,16 +9,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 use tribune_telemetry::limits as exceeded;
 
-/// Bytes of frames that may wait before writers of streams have to wait.
+/// Queued frame bytes at which stream writers block.
 const QUEUE: usize = 256 << 10;
 
-/// Bytes of frames that may wait at all; a peer that asks and does not read gets there.
+/// Hard limit on queued frame bytes. A peer reaches it by sending requests without reading.
 const QUEUE_LIMIT: usize = 4 << 20;
 
-/// Largest payload of a frame that we write, so that streams take turns.
+/// Maximum payload of an outgoing frame, so that streams interleave fairly.
 const FRAME: usize = 32 << 10;
 
-/// A received buffer that grew beyond this is given back when it is empty.
+/// A receive buffer that grew beyond this size is freed once it is empty.
 const KEPT_BUFFER: usize = 16 << 10;
 
 /// One stream.
@@ -26,11 +27,11 @@ pub struct Slot {
     received: BytesMut,
     /// Bytes the peer may still send.
     receive_window: u32,
-    /// Bytes read since the last grant.
+    /// Bytes read since the last window update.
     consumed: u32,
     /// Bytes we may still send.
     send_window: u32,
-    /// We opened it and the peer has not answered yet.
+    /// We opened the stream and the peer has not acknowledged it yet.
     unanswered: bool,
     /// The peer sent FIN.
     finished: bool,
@@ -57,40 +58,40 @@ impl Slot {
 pub struct State {
     limits: Limits,
     streams: BTreeMap<u32, Slot>,
-    /// What they take of the streams that all sessions of the port may have.
+    /// This session's share of the port's stream budget.
     pub places: Option<Share>,
     /// Id of the next stream that we open.
     next_id: u32,
-    /// Streams of ours that the peer has not answered.
+    /// Number of outgoing streams that the peer has not acknowledged.
     unanswered: usize,
-    /// Streams of the peer that nobody has taken up.
+    /// Incoming streams that have not been accepted yet.
     incoming: VecDeque<u32>,
     /// Encoded frames.
     out: BytesMut,
     /// Writers of streams that wait until `out` is shorter.
     waiting: Vec<Waker>,
-    /// Received bytes that nobody has read, of all streams.
+    /// Unread bytes across all streams.
     unread: usize,
     /// The connection is not read until [`Limits::unread`] is met again.
     paused: bool,
-    /// Where payload that is being read belongs, and how much is to come.
+    /// Stream ID and remaining length of the payload being received.
     payload: (u32, usize),
-    /// The peer wants no more streams.
+    /// The peer sent `GoAway`.
     told_to_go: bool,
-    /// Value of the last answered ping, plus one.
+    /// Value of the last ping response, plus one.
     pub pongs: u32,
-    /// Why there is no session any more.
+    /// Why the session ended, if it has.
     pub ended: Option<Ended>,
 }
 
-/// What a batch of frames has brought, for those who wait.
+/// The events caused by a batch of frames, used to wake waiters.
 #[derive(Clone, Copy, Default)]
 pub struct News {
-    /// Streams wait to be taken up.
+    /// Incoming streams are waiting to be accepted.
     pub incoming: bool,
-    /// A stream of ours was answered.
+    /// An outgoing stream was acknowledged.
     pub answered: bool,
-    /// A ping was answered.
+    /// A ping response arrived.
     pub pong: bool,
 }
 
@@ -119,7 +120,7 @@ impl State {
         self.out.extend_from_slice(&Header { kind, flags, stream, length }.encode());
     }
 
-    /// Takes the frames that wait; `into` must be empty.
+    /// Moves the queued frames to `into`, which must be empty.
     pub fn take_out(&mut self, into: &mut BytesMut) {
         std::mem::swap(&mut self.out, into);
         self.waiting.drain(..).for_each(Waker::wake);
@@ -129,7 +130,7 @@ impl State {
         !self.out.is_empty()
     }
 
-    /// Reads all frames in `input`; an unfinished header stays there.
+    /// Processes all frames in `input`. An incomplete header is left there.
     pub fn receive(&mut self, input: &mut BytesMut) -> Result<News, Ended> {
         let mut news = News::default();
         loop {
@@ -172,7 +173,7 @@ impl State {
         }
     }
 
-    /// Whether the connection must not be read now.
+    /// Returns whether reading from the connection must pause because too much data is unread.
     pub fn pauses(&mut self) -> bool {
         let full = self.unread > self.limits.unread && self.ended.is_none();
         if full && !self.paused {
@@ -182,7 +183,7 @@ impl State {
         full
     }
 
-    /// True once when the connection may be read again.
+    /// Returns `true` once when a paused connection may be read again.
     pub fn resumes(&mut self) -> bool {
         let over = self.paused && (self.unread <= self.limits.unread || self.ended.is_some());
         self.paused &= !over;
@@ -245,13 +246,13 @@ impl State {
         Ok(())
     }
 
-    /// Takes a place for one more stream of the peer.
+    /// Reserves one more incoming stream in the port's budget.
     fn has_place(&mut self) -> bool {
         let wanted = self.streams.len() + 1;
         self.places.as_mut().is_none_or(|places| places.resize(wanted))
     }
 
-    /// Opens a stream; `None` while too many are unanswered.
+    /// Opens a stream. Returns `None` while too many streams are unacknowledged.
     pub fn open(&mut self) -> Result<Option<u32>, Ended> {
         if let Some(ended) = self.ended {
             return Err(ended);
@@ -270,14 +271,15 @@ impl State {
         Ok(Some(id))
     }
 
-    /// Takes up a stream of the peer.
+    /// Accepts an incoming stream.
     pub fn accept(&mut self) -> Option<u32> {
         let id = self.incoming.pop_front()?;
         self.queue(FrameKind::Window, ACK, id, 0);
         Some(id)
     }
 
-    /// Forgets a stream whose owner is gone; frames for it are dropped from now on. True when it was unanswered.
+    /// Removes a stream whose handle was dropped; later frames for it are discarded. Returns
+    /// whether it was unacknowledged.
     pub fn forget(&mut self, id: u32) -> bool {
         let Some(slot) = self.streams.remove(&id) else { return false };
         if let Some(places) = &mut self.places {
@@ -291,7 +293,7 @@ impl State {
         slot.unanswered
     }
 
-    /// Moves received bytes to `into`; nothing at the end of the stream.
+    /// Moves received bytes to `into`. Reads nothing at the end of the stream.
     pub fn poll_read(
         &mut self,
         id: u32,
@@ -355,7 +357,7 @@ impl State {
         Poll::Ready(Ok(len))
     }
 
-    /// Says that nothing more will be written.
+    /// Half-closes a stream by queueing FIN.
     pub fn finish(&mut self, id: u32) {
         let Some(slot) = self.streams.get_mut(&id) else { return };
         if !slot.closed && !slot.reset && self.ended.is_none() {
@@ -376,7 +378,8 @@ impl State {
         }
     }
 
-    /// True while a call may be made on the stream: nothing came that nobody asked for, and nobody closed it.
+    /// Returns whether the stream can be reused: it has no unsolicited data and neither side has
+    /// closed it.
     pub fn is_idle(&self, id: u32) -> bool {
         self.ended.is_none()
             && self
@@ -385,7 +388,7 @@ impl State {
                 .is_some_and(|slot| slot.received.is_empty() && !slot.finished && !slot.reset && !slot.closed)
     }
 
-    /// Ends the session; the first reason stays.
+    /// Ends the session. Only the first reason is recorded.
     pub fn end(&mut self, reason: Ended) {
         self.ended.get_or_insert(reason);
         self.streams.values_mut().for_each(Slot::wake_all);

@@ -1,4 +1,4 @@
-//! Sessions against recorded bytes and against each other.
+//! Tests of yamux sessions against recorded bytes and against each other.
 
 use super::*;
 use crate::budget::Budget;
@@ -24,7 +24,7 @@ async fn within<T>(future: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(60), future).await.expect("in time")
 }
 
-/// A session whose peer is played by hand.
+/// Creates a session whose peer is driven by the test with raw bytes.
 fn against_bytes(client: bool) -> (Session, DuplexStream, tokio::task::JoinHandle<Ended>) {
     let (here, there) = duplex(1 << 20);
     let limits = Limits { backlog: 4, ..Limits::default() };
@@ -89,7 +89,7 @@ async fn a_client_writes_what_was_recorded() {
 
 #[tokio::test]
 async fn rules_are_kept_and_those_who_break_them_are_cut_off() {
-    // ping, end of a stream, data and window for an unknown stream, go away: no harm
+    // Harmless: a ping, FIN, data and a window update for an unknown stream, and GoAway.
     let (session, mut peer, _task) = against_bytes(false);
     peer.write_all(&unhex("0002000100000000000004d2")).await.unwrap();
     expect(&mut peer, "0002000200000000000004d2").await;
@@ -108,7 +108,8 @@ async fn rules_are_kept_and_those_who_break_them_are_cut_off() {
     peer.write_all(&unhex("000200010000000000000007")).await.unwrap();
     assert_eq!(session.ended(), None);
 
-    // another version, an unknown type, an open id again, an id of the wrong side, more than was granted
+    // Fatal: an unknown version or type, a duplicate stream ID, an ID of the wrong parity, a window
+    // overrun.
     let open = "000100010000000100000000";
     for bad in [
         "010200010000000000000001".to_owned(),
@@ -143,7 +144,7 @@ async fn surplus_streams_are_refused() {
         streams.push(session.open().await.unwrap());
     }
     let mut fifth = Box::pin(session.open());
-    assert!(futures::poll!(&mut fifth).is_pending(), "four are unanswered");
+    assert!(futures::poll!(&mut fifth).is_pending(), "four are unacknowledged");
     peer.write_all(&unhex("000100020000000100000000")).await.unwrap();
     streams.push(within(fifth).await.unwrap());
     let mut sixth = Box::pin(session.open());
@@ -287,7 +288,7 @@ async fn a_connection_is_not_read_while_too_much_of_it_waits() {
     let mut stream = within(session.accept()).await.unwrap();
     let data = [unhex("000000000000000100002710"), vec![7; 10_000]].concat();
     let mut sent = 0;
-    // what is not read by the session blocks its peer
+    // Once the session stops reading, the peer blocks.
     while timeout(Duration::from_millis(200), peer.write_all(&data)).await.is_ok() {
         sent += 1;
         assert!(sent < 20, "everything was taken");
@@ -331,7 +332,7 @@ async fn sessions_share_the_streams_of_a_port_and_each_has_a_few_of_its_own() {
     };
     let mut kept = Vec::new();
     for _ in 0..5 {
-        kept.push(within(open(&pairs[0])).await.expect("there is room"));
+        kept.push(within(open(&pairs[0])).await.expect("within the budget"));
     }
     assert!(within(open(&pairs[0])).await.is_none(), "the port is full");
     for _ in 0..2 {
@@ -340,6 +341,6 @@ async fn sessions_share_the_streams_of_a_port_and_each_has_a_few_of_its_own() {
     assert!(within(open(&pairs[1])).await.is_none());
     kept.truncate(2);
     for _ in 0..3 {
-        kept.push(within(open(&pairs[1])).await.expect("the places of others"));
+        kept.push(within(open(&pairs[1])).await.expect("released slots are available"));
     }
 }
