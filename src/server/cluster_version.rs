@@ -24,7 +24,7 @@ use tribune_types::{Error, Result};
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a server without a leader checks whether its version is the reason.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// What a server supports that does not know `Status.ClusterVersion`.
+/// The range assumed for a server that does not implement `Status.ClusterVersion`.
 const BASE_ONLY: VersionRange = VersionRange { min: version::BASE, max: version::BASE };
 
 /// The leader's side of the negotiation.
@@ -145,7 +145,7 @@ pub(crate) async fn run(server: Server) {
 /// returned guard is dropped.
 ///
 /// # Errors
-/// The server does not respond.
+/// Returns an error if the server does not respond.
 pub(crate) async fn admit<'a>(server: &'a Server, member: &Member) -> Result<Option<MutexGuard<'a, ()>>> {
     let supported = supported_at(server, &member.id, member.server_address())
         .await

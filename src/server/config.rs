@@ -1,4 +1,4 @@
-//! The settings of a server, resolved: no defaults are looked up after this.
+//! Server configuration, with all defaults resolved.
 
 use crate::ca::{AutoConfig, CaSettings};
 use crate::port::limits::RequestLimits;
@@ -14,16 +14,16 @@ use tribune_tls::Configurator;
 use tribune_types::operator::AutopilotConfig;
 use tribune_types::replicas::VersionRange;
 
-/// What can change while a server runs.
+/// The settings that can be reloaded at runtime.
 #[derive(Clone, Copy, Debug)]
 pub struct Reconfiguration {
-    /// Requests per second.
+    /// RPC rate limits.
     pub requests: RequestLimits,
-    /// Connections of one address to the server port; 0 for no limit.
+    /// Maximum RPC connections per client address; 0 for no limit.
     pub max_conns_per_client: usize,
-    /// Longest wait for another server's answer to a call that does not block.
+    /// Timeout for non-blocking RPCs to other servers.
     pub call_timeout: Duration,
-    /// When raft takes snapshots.
+    /// Raft snapshot thresholds.
     pub snapshots: SnapshotRules,
 }
 
@@ -36,98 +36,100 @@ pub struct ServerConfig {
     pub node_name: String,
     /// Node id, a UUID; also the raft identity.
     pub node_id: String,
-    /// Advertised address of the server port.
+    /// Advertised RPC address.
     pub address: SocketAddr,
     /// Where raft keeps its files (`<data_dir>/raft`); none keeps everything in memory.
     pub data_dir: Option<PathBuf>,
     /// Storage that Raft uses when there is no data directory.
     pub memory: MemoryDisk,
-    /// Timings and interval of `-dev`.
+    /// Whether to use the Raft timings and interval of `-dev`.
     pub dev: bool,
-    /// Elect itself when there is no raft state.
+    /// Whether the server elects itself when it has no Raft state.
     pub bootstrap: bool,
     /// The agent will try to join other members. With `bootstrap`, an empty server then looks for
     /// an existing cluster before it creates one.
     pub has_join_addresses: bool,
-    /// Without raft state, wait until this many servers are in the datacenter and elect with them; 0 waits to be added by
-    /// a leader.
+    /// Number of servers to wait for before bootstrapping when there is no Raft state. With 0, the
+    /// server waits to be added by a leader.
     pub bootstrap_expect: u32,
-    /// Never vote.
+    /// Whether the server joins Raft as a non-voter.
     pub non_voter: bool,
-    /// Factor on raft's base timings, 1 to 10.
+    /// Multiplier for Raft's base timings, 1 to 10.
     pub raft_multiplier: u32,
-    /// When raft takes snapshots.
+    /// Raft snapshot thresholds.
     pub snapshots: SnapshotRules,
     /// Time between periodic replica checks; zero disables them.
     pub replica_check_interval: Duration,
     /// The cluster versions that this server advertises; at most those that this release supports.
     pub cluster_versions: VersionRange,
-    /// Wait of a blocking query that names none.
+    /// Default wait time of a blocking query.
     pub default_query_time: Duration,
-    /// Longest wait of a blocking query.
+    /// Maximum wait time of a blocking query.
     pub max_query_time: Duration,
     /// How long a request waits for a leader.
     pub rpc_hold_timeout: Duration,
-    /// Longest wait for another server's answer to a call that does not block.
+    /// Timeout for non-blocking RPCs to other servers.
     pub rpc_client_timeout: Duration,
-    /// Requests per second (`limits.request_limits`).
+    /// RPC rate limits (`limits.request_limits`).
     pub request_limits: RequestLimits,
-    /// How connections to other servers are made.
+    /// Connection pool settings for RPCs to other servers.
     pub connections: ConnectionSettings,
-    /// How long a server that left goes on answering.
+    /// How long a server keeps serving requests after it has left.
     pub leave_drain_time: Duration,
-    /// Shortest session TTL.
+    /// Minimum session TTL.
     pub session_ttl_min: Duration,
-    /// Shortest life of an ACL token that ends.
+    /// Minimum TTL of an expiring ACL token.
     pub acl_token_ttl_min: Duration,
-    /// Longest life of an ACL token that ends.
+    /// Maximum TTL of an expiring ACL token.
     pub acl_token_ttl_max: Duration,
-    /// Largest raft entry of a transaction or value is limited by HTTP; this one only warns.
+    /// Raft entry size above which a warning is logged. The HTTP layer enforces the actual limit.
     pub raft_entry_warn_bytes: usize,
-    /// Life of a tombstone.
+    /// How long tombstones are retained.
     pub tombstone_ttl: Duration,
-    /// Tombstone expiries are rounded up to this grid.
+    /// Tombstone expiry times are rounded up to a multiple of this.
     pub tombstone_granularity: Duration,
-    /// Coordinate updates are written together once per period.
+    /// Interval between batched writes of coordinate updates.
     pub coordinate_update_period: Duration,
-    /// Coordinates in one raft entry.
+    /// Maximum coordinates per Raft entry.
     pub coordinate_batch_size: usize,
-    /// Raft entries per period; what is above is dropped.
+    /// Maximum Raft entries per period. Excess updates are dropped.
     pub coordinate_max_batches: usize,
     /// Time between full reconciles of members with the catalog.
     pub reconcile_interval: Duration,
-    /// Time between autopilot's looks at the servers' health.
+    /// Interval between autopilot's server health checks.
     pub server_health_interval: Duration,
-    /// Time between autopilot's decisions: promotions and removals.
+    /// Interval between autopilot's promotion and removal passes.
     pub autopilot_interval: Duration,
-    /// How long a silent server is waited for before autopilot removes it, unless another has taken its place.
+    /// How long autopilot waits before removing an unresponsive server that has not been replaced.
     pub dead_server_timeout: Duration,
-    /// Autopilot settings stored when there are none yet.
+    /// Initial autopilot configuration, stored if none exists yet.
     pub autopilot: AutopilotConfig,
-    /// Time between looks at whether all servers of the datacenter are in the WAN pool.
+    /// Interval between checks that all local servers have joined the WAN pool.
     pub wan_flood_interval: Duration,
-    /// Access control.
+    /// ACL settings.
     pub acl: AclSettings,
-    /// The certificate authority; none when it is off (`connect.enabled`).
+    /// Connect CA settings, or `None` if `connect.enabled` is false.
     pub connect: Option<CaSettings>,
-    /// Other clusters may be peers (`peering.enabled`); needs the authority.
+    /// Whether cluster peering is enabled (`peering.enabled`). Requires the CA.
     pub peering: bool,
-    /// There is a gRPC port with TLS, at which other clusters find this server.
+    /// Whether there is a gRPC TLS port, which peers use to reach this server.
     pub grpc_tls: bool,
-    /// What is decided about calls that no intention is about (`default_intention_policy`); none follows the access control.
+    /// Whether to allow connections that match no intention (`default_intention_policy`). `None`
+    /// follows the default ACL policy.
     pub allow_without_intention: Option<bool>,
-    /// Entries that the leader stores when they are not there (`config_entries.bootstrap`).
+    /// Config entries that the leader creates if they are missing (`config_entries.bootstrap`).
     pub config_entries: Vec<ConfigEntry>,
-    /// Agents without a certificate get one (`auto_encrypt.allow_tls`).
+    /// Whether to issue certificates to agents that have none (`auto_encrypt.allow_tls`).
     pub auto_encrypt: bool,
-    /// Agents get their configuration (`auto_config.authorization`).
+    /// Auto-config settings, if enabled (`auto_config.authorization`).
     pub auto_config: Option<Arc<AutoConfig>>,
-    /// TLS of all ports.
+    /// TLS configuration for all ports.
     pub tls: Arc<Configurator>,
 }
 
 impl ServerConfig {
-    /// A production server with the reference's defaults (`spec/semantics.md` 9, 11.4, 12.1, 14, 16.1, 23.1).
+    /// Creates a production configuration with Consul's defaults (`spec/semantics.md` 9, 11.4,
+    /// 12.1, 14, 16.1, 23.1).
     pub fn new(
         datacenter: impl Into<String>,
         node_name: impl Into<String>,
@@ -196,7 +198,7 @@ impl ServerConfig {
         self.bootstrap && (self.has_join_addresses || !is_local)
     }
 
-    /// Certificates of the own authority open the server port.
+    /// Returns true if the RPC port accepts client certificates issued by the Connect CA.
     pub(super) fn trusts_own_authority(&self) -> bool {
         self.connect.is_some() && (self.auto_encrypt || self.auto_config.is_some())
     }

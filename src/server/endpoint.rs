@@ -1,4 +1,4 @@
-//! What a method needs to be served, and what a read hands back.
+//! The traits that RPC handlers implement, and the types that reads return.
 
 use crate::Server;
 use bytes::Bytes;
@@ -13,122 +13,127 @@ use tribune_state::{Snapshot, WatchSet};
 use tribune_types::requests::{ReadReply, ReadRequest};
 use tribune_types::{Index, QueryMeta, Result};
 
-/// Who answers a method (`spec/semantics.md` 11.2). A request for another datacenter goes there in any case but the last.
+/// Which server handles a method (`spec/semantics.md` 11.2). Except with `Here`, a request for
+/// another datacenter is forwarded there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnsweredBy {
-    /// The leader; for a stale read any server that has a state.
+    /// The leader, or for a stale read any server that has state.
     Leader,
-    /// The leader, whatever the request says about staleness.
+    /// The leader, even for stale requests.
     LeaderAlways,
     /// Any server of the datacenter.
     Datacenter,
-    /// The server that is asked.
+    /// The server that receives the request.
     Here,
 }
 
-/// A method with a handler.
+/// An RPC method with a handler.
 pub trait Endpoint: Method {
-    /// Who answers it. [`Server::call`] finds that server and calls the handler there.
+    /// Which server handles the method. [`Server::call`] forwards the request to it.
     const ANSWERED_BY: AnsweredBy = AnsweredBy::Leader;
 
-    /// The primary datacenter answers in the place of the own one; asked of servers of the others.
+    /// Returns whether a server in a secondary datacenter forwards this request to the primary.
     fn for_primary(server: &Server, args: &Self::Args) -> bool {
         let _ = (server, args);
         false
     }
 
-    /// The primary datacenter answers also while there is no access control.
+    /// Whether `for_primary` also applies when ACLs are disabled.
     const WITHOUT_ACL: bool = false;
 
-    /// Fits a request that goes to the primary datacenter in the place of the own one.
+    /// Adjusts a request before it is forwarded to the primary datacenter.
     fn fit_primary(args: &mut Self::Args) {
         let _ = args;
     }
 
-    /// Serves one request on the server whose turn it is.
+    /// Handles one request, after any forwarding.
     fn serve(server: &Server, args: Self::Args) -> BoxFuture<'_, Result<Self::Reply>>;
 }
 
-/// A method that reads one snapshot of the state, may block, and whose answer can be shared.
+/// A read-only method that evaluates against one state snapshot. It supports blocking queries, and
+/// identical requests can share its result.
 pub trait ReadEndpoint: Method<Args: ReadRequest + Hash + Eq, Reply: ReadReply + Clone> {
-    /// A larger body is not kept for later readers.
+    /// Maximum size of a body that is cached for later readers.
     const KEPT_BYTES: usize = 2 << 20;
 
     /// HTTP honours `?cached` (`spec/semantics.md` 24.1).
     const CACHED: bool = false;
 
-    /// Reading costs less than looking for an equal read: only those who wait share an answer.
+    /// Whether evaluating is cheaper than a cache lookup. If so, only blocking queries share
+    /// results.
     const CHEAP: bool = false;
 
     /// Evaluates the query once. It must depend on nothing but its arguments and what it reads through `cx`.
     ///
     /// # Errors
-    /// The endpoint's refusal.
+    /// Returns an error if the request is invalid or not permitted.
     fn read(cx: &mut ReadContext<'_>, args: &Self::Args) -> Result<Self::Reply>;
 
-    /// Whether equal requests may share one answer: false for what depends on more than the watched rows.
+    /// Returns whether identical requests may share a result. Must be false if the result depends
+    /// on more than the watched rows.
     fn shareable(args: &Self::Args) -> bool {
         let _ = args;
         true
     }
 
-    /// A reply has nothing to show where HTTP answers 404; for replies that came from another server. Says of a reply what
-    /// `read` says through [`ReadContext::found`].
+    /// Returns whether a reply from another server maps to HTTP 404. This mirrors what `read`
+    /// reports through [`ReadContext::found`].
     fn nothing(args: &Self::Args, reply: &Self::Reply) -> bool {
         let _ = (args, reply);
         false
     }
 
-    /// The primary datacenter answers in the place of the own one; asked of servers of the others.
+    /// Returns whether a server in a secondary datacenter forwards this read to the primary.
     fn reads_primary(server: &Server, args: &Self::Args) -> bool {
         let _ = (server, args);
         false
     }
 
-    /// Fits a request that goes to the primary datacenter in the place of the own one.
+    /// Adjusts a read before it is forwarded to the primary datacenter.
     fn reads_fit_primary(args: &mut Self::Args) {
         let _ = args;
     }
 
-    /// Counts a served request in the metrics; `empty` says that it found nothing.
+    /// Records metrics for a served request. `empty` is true if it found nothing.
     fn count(args: &Self::Args, empty: bool) {
         let _ = (args, empty);
     }
 }
 
-/// What a query found, apart from its rows.
+/// Whether a query found what it was looking for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Found {
-    /// Something, or an empty list that is an answer in its own right.
+    /// There are rows, or an empty list is a valid result.
     #[default]
     Rows,
-    /// No rows, where HTTP answers 404; a waiting query ends when the index moves.
+    /// There are no rows (HTTP 404). A blocking query returns when the index advances.
     Nothing,
-    /// The one asked for is absent; a waiting query goes on while it stays absent (`spec/semantics.md` 4 d).
+    /// The requested item is absent. A blocking query keeps waiting while it stays absent
+    /// (`spec/semantics.md` 4 d).
     Absent,
 }
 
-/// What one evaluation sees.
+/// The inputs and side results of one query evaluation.
 pub struct ReadContext<'a> {
-    /// The server that evaluates.
     pub(super) server: &'a Server,
-    /// The state.
+    /// The state snapshot to read.
     pub(super) state: &'a Snapshot,
-    /// What the result depends on.
+    /// Collects the watches that invalidate the result.
     pub(super) watch: &'a mut WatchSet,
     /// The caller's permissions.
     pub(super) authorizer: &'a Authorizer,
-    /// What was found.
+    /// Set by the handler if the requested item was not found.
     pub(super) found: Found,
     /// The result has no rows; for metrics.
     pub(super) empty: bool,
-    /// The caller may not see everything that was asked for.
+    /// Whether the result is reported as filtered by ACLs.
     pub(super) filtered: bool,
 }
 
 impl ReadContext<'_> {
-    /// Drops the rows that the caller may not see. `all` says that the caller may see whatever could be among them; if not, the
-    /// answer says so, and does not depend on whether there was anything to drop: that would tell of it.
+    /// Removes the rows that the caller may not read. `all` is true if the caller may read every
+    /// possible row. Otherwise the result is marked as filtered even if nothing was removed, so
+    /// that the flag does not reveal hidden rows.
     pub(super) fn permit<T>(&mut self, rows: &mut Vec<T>, all: bool, may_see: impl Fn(&Authorizer, &T) -> bool) {
         if self.authorizer.allows_everything() {
             return;
@@ -137,22 +142,22 @@ impl ReadContext<'_> {
         self.filtered |= !all;
     }
 
-    /// The caller may see everything of a kind.
+    /// Returns true if the caller may read every name of this resource.
     pub(super) fn reads_all(&self, resource: Resource) -> bool {
         self.authorizer.allows_all(resource, Access::Read)
     }
 
-    /// Notes that nothing can be shown of what was asked for. Returns the index for an answer that is the same whether it exists
-    /// or not.
+    /// Marks the result as entirely hidden by ACLs. Returns an index that does not reveal whether
+    /// the item exists.
     pub(super) fn hide(&mut self) -> Index {
         (self.filtered, self.empty) = (true, true);
         self.state.catalog_index(self.watch)
     }
 
-    /// Keeps the rows that match a filter expression; the empty text keeps all.
+    /// Retains the rows that match a filter expression. An empty expression matches all rows.
     ///
     /// # Errors
-    /// What is wrong with the expression.
+    /// Returns an error if the expression is invalid.
     pub(super) fn filter<T: Filterable, R: Borrow<T>>(&self, text: &str, rows: &mut Vec<R>) -> Result<()> {
         if text.is_empty() {
             return Ok(());
@@ -160,13 +165,14 @@ impl ReadContext<'_> {
         Filter::<T>::parse(text)?.keep(rows)
     }
 
-    /// Whether the caller may do this.
+    /// Returns whether the caller has this permission.
     pub(super) fn allows(&self, resource: Resource, access: Access, name: &str) -> bool {
         self.authorizer.allows(resource, access, name)
     }
 }
 
-/// A way to turn a reply into bytes; `name` distinguishes encodings of one method in the cache of shared reads.
+/// An encoder for replies. `name` distinguishes the encodings of one method in the shared result
+/// cache.
 pub struct Encoding<R> {
     /// Unique among the encodings of a method (`json`, `json-pretty`, ...).
     pub name: &'static str,
@@ -174,26 +180,26 @@ pub struct Encoding<R> {
     pub encode: fn(&R) -> Result<Bytes>,
 }
 
-/// An answer: the reply or its encoding, with what HTTP needs to know beside it.
+/// A typed or encoded reply, with the metadata that the HTTP layer needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer<V> {
-    /// About the answer.
+    /// Query metadata.
     pub meta: QueryMeta,
     /// The reply; also filled when `not_found`.
     pub body: V,
-    /// The endpoint has nothing to show where its HTTP form answers 404: absent key, empty prefix, unknown session.
+    /// Whether HTTP responds with 404, as for an absent key, an empty prefix or an unknown session.
     pub not_found: bool,
 }
 
 impl<V> Answer<V> {
-    /// The same answer with another body.
+    /// Maps the body and keeps the metadata.
     pub fn map<W>(self, body: impl FnOnce(V) -> W) -> Answer<W> {
         Answer { meta: self.meta, body: body(self.body), not_found: self.not_found }
     }
 }
 
-/// An encoded answer.
+/// A response with an encoded body.
 pub type Encoded = Answer<Bytes>;
 
-/// A typed answer that equal requests share.
+/// A typed response that identical requests share.
 pub type Shared<R> = Answer<Arc<R>>;

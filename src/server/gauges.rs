@@ -19,7 +19,7 @@ static BLOCKING: Gauge = Gauge::new("rpc.queries_blocking");
 /// Time between reports, a little shorter than the metrics interval so that each interval has one.
 const PERIOD: Duration = Duration::from_secs(9);
 
-/// Reports for as long as the server runs.
+/// Updates the gauges periodically until the server stops.
 pub(super) async fn report(server: Server) {
     let mut ticks = interval(PERIOD);
     loop {

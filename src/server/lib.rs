@@ -1,8 +1,10 @@
-//! What a server adds to an agent: endpoint handlers, blocking queries, consistency modes, leader duties.
+//! The server: RPC endpoints, blocking queries, consistency modes and leader tasks.
 //!
-//! A method of the table in [`tribune_rpc::method`] becomes callable by implementing [`Endpoint`] for its marker; a method
-//! that reads the state and can block implements [`ReadEndpoint`] and gets everything else (consistency, blocking,
-//! shared evaluation) from here. This room knows nothing of HTTP, DNS or sockets.
+//! [`Server`] ties together Raft, the state store, the [`Gossip`] pools and the [`Router`] to other
+//! datacenters. A method in [`tribune_rpc::method`] becomes callable by implementing [`Endpoint`]
+//! for its marker type. A read that can block implements [`ReadEndpoint`] instead, and gets
+//! consistency modes, blocking and shared evaluation from this crate. HTTP, DNS and socket handling
+//! live in other crates.
 
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
@@ -62,10 +64,10 @@ use tribune_rpc::{Connections, Port, RaftLinks};
 use tribune_state::{Command, Outcome, Store};
 use tribune_types::{Error, Result, Timestamp};
 
-/// Time between two sweeps of the cache of shared reads.
+/// Interval between evictions from the shared result cache.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A running server; clones share it.
+/// A handle to a running server. Cheap to clone.
 #[derive(Clone)]
 pub struct Server {
     inner: Arc<Inner>,
@@ -81,39 +83,39 @@ struct Inner {
     raft: Raft,
     resolver: resolver::Resolver,
     cache: reads::Cache,
-    /// Reads that wait for another server's answer.
+    /// Coalesces identical reads that are forwarded to another server.
     shared_calls: SingleFlight,
-    /// How many requests are taken up.
+    /// RPC rate limiter.
     limiter: limits::Limiter,
-    /// Connections of one address to the port.
+    /// The RPC port's limit on connections per client address.
     port_connections: Option<Arc<AtomicUsize>>,
-    /// Longest wait for another server's answer, in nanoseconds.
+    /// Timeout for non-blocking RPCs, in nanoseconds.
     call_timeout: AtomicU64,
-    /// This server is on its way out and answers for nobody any more.
+    /// Set once this server is leaving and no longer accepts requests.
     leaving: watch::Sender<bool>,
-    /// Queries that wait end now.
+    /// Set to end all blocking queries.
     stopping: watch::Sender<bool>,
-    /// Ends the serving of the port.
+    /// Set to stop serving the RPC port.
     stop_port: watch::Sender<bool>,
-    /// Queries that wait.
+    /// Number of blocking queries that are waiting.
     blocked: AtomicUsize,
-    /// This server leads and has caught up.
+    /// Set while this server is the leader and has passed the Raft barrier.
     ready: watch::Sender<bool>,
     session_timers: leader::SessionTimers,
     coordinates: coordinate::Pending,
     health: leader::Health,
     negotiation: cluster_version::Negotiation,
     replica_check: replica_check::ReplicaCheck,
-    /// How copying from the primary datacenter goes.
+    /// Status of replication from the primary datacenter.
     acl_replication: acl::Replication,
     validators: acl::Validators,
-    /// Connections to other clusters.
+    /// State of the peering streams.
     peers: peering::Links,
-    /// How many certificates were signed of late.
+    /// Limits certificate signing.
     ca_pace: ca::Pace,
     /// Held from the check of a config entry or intention write until it is applied.
     entry_writes: Arc<tokio::sync::Mutex<()>>,
-    /// Asks for a new start of the leader duties.
+    /// Signals a restart of the leader tasks.
     restart: tokio::sync::Notify,
     tasks: parking_lot::Mutex<Vec<AbortHandle>>,
     /// When the server started.
@@ -121,11 +123,11 @@ struct Inner {
 }
 
 impl Server {
-    /// Opens the raft state, serves `port`, takes part in the cluster and starts the leader duties. Without a port there are
-    /// no other servers.
+    /// Opens the Raft state, serves RPC on `port` and starts the background tasks. Without a port,
+    /// the server runs alone.
     ///
     /// # Errors
-    /// The text of what could not be opened.
+    /// Returns an error if Raft fails to start.
     pub fn start(config: ServerConfig, gossip: Gossip, port: Option<Port>) -> BoxFuture<'static, Result<Server>> {
         Box::pin(async move {
             let store = Arc::new(Store::new());
@@ -177,10 +179,10 @@ impl Server {
                 }),
             };
             if let Some(port) = port {
-                // ends by itself when it is told to stop
+                // This task ends on its own when `stop_port` is set.
                 tokio::spawn(port.serve(Arc::new(server.clone()), server.inner.stop_port.subscribe()));
             }
-            // before the caller can join anything
+            // Announce the cluster ID before the caller can join a pool.
             membership::cluster_tag::announce(&server).await;
             server.spawn(membership::cluster_tag::keep_announced(server.clone()));
             server.spawn(leader::watch_leadership(server.clone()));
@@ -210,62 +212,65 @@ impl Server {
         })
     }
 
-    /// Starts a task that ends with the server. It is boxed: the runtime's part of a task is compiled once, not for each.
+    /// Spawns a task that is aborted at shutdown. Boxing avoids monomorphizing tokio's task code
+    /// for each future.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let task: BoxFuture<'static, ()> = Box::pin(task);
         self.inner.tasks.lock().push(tokio::spawn(task).abort_handle());
     }
 
-    /// The settings it runs with.
+    /// Returns the server's configuration.
     pub fn config(&self) -> &ServerConfig {
         &self.inner.config
     }
 
-    /// The gossip pools.
+    /// Returns the gossip pools.
     pub fn gossip(&self) -> &Gossip {
         &self.inner.gossip
     }
 
-    /// The way to other datacenters.
+    /// Returns the router to other datacenters.
     pub fn router(&self) -> &Router {
         &self.inner.router
     }
 
-    /// Connections to other servers.
+    /// Returns the connection pool for RPCs to other servers.
     pub fn connections(&self) -> &Connections {
         &self.inner.connections
     }
 
-    /// Who is in the datacenter.
+    /// Returns the members of the local datacenter.
     fn members(&self) -> &dyn Members {
         &*self.inner.gossip.members
     }
 
-    /// Its part in the consensus.
+    /// Returns the Raft instance.
     pub fn raft(&self) -> &Raft {
         &self.inner.raft
     }
 
-    /// The state of the datacenter as far as this server has applied it.
+    /// Returns the state store, which reflects the log entries applied on this server.
     pub fn store(&self) -> &Arc<Store> {
         &self.inner.store
     }
 
-    /// Calls a method, on another server if it is not for this one to answer.
+    /// Calls a method, forwarding it to another server if necessary.
     ///
     /// # Errors
-    /// The endpoint's refusal, or why nobody can answer now.
+    /// Returns the endpoint's error, or an error if the request is rate limited or no server can
+    /// handle it.
     pub async fn call<M: Endpoint>(&self, args: M::Args) -> Result<M::Reply> {
         self.limit(M::NAME, None)?;
         self.call_anywhere::<M>(args).await
     }
 
-    /// How the audit log names the owner of a secret.
+    /// Returns the identity of a token as it appears in the audit log.
     pub fn accessor<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, String> {
         Box::pin(async move { audit::owner(self.resolve(secret).await) })
     }
 
-    /// Sends a command through raft; `prefix` comes in front of every refusal (`spec/http-api.md` 1.3).
+    /// Proposes a command to Raft and waits until it is applied. Errors get `prefix` prepended
+    /// (`spec/http-api.md` 1.3).
     async fn apply(&self, mut command: Command, prefix: &str) -> Result<Outcome> {
         command.stamp(Timestamp::now().to_second());
         let proposal: BoxFuture<'_, Result<Outcome>> = match command {
@@ -279,7 +284,7 @@ impl Server {
         }
     }
 
-    /// This server leads and has caught up with everything that was committed before.
+    /// Returns true if this server is the leader and has applied all earlier commits.
     fn is_ready(&self) -> bool {
         *self.inner.ready.borrow()
     }
@@ -288,7 +293,7 @@ impl Server {
         self.inner.ready.subscribe()
     }
 
-    /// Applies what can change while running.
+    /// Applies the reloadable settings.
     pub fn reconfigure(&self, settings: Reconfiguration) {
         self.inner.limiter.configure(settings.requests);
         if let Some(connections) = &self.inner.port_connections {
@@ -298,17 +303,18 @@ impl Server {
         self.raft().configure(settings.snapshots);
     }
 
-    /// Longest wait for another server's answer to a call that does not block.
+    /// Returns the timeout for non-blocking RPCs to other servers.
     fn call_timeout(&self) -> Duration {
         Duration::from_nanos(self.inner.call_timeout.load(Relaxed))
     }
 
-    /// How many times shared reads were evaluated since the start.
+    /// Returns how many times shared reads have been evaluated since startup.
     pub fn evaluations(&self) -> u64 {
         self.inner.cache.evaluations()
     }
 
-    /// Figures of the group `consul` in `/v1/agent/self`; raft reports a group of its own ([`Raft::stats`]).
+    /// Returns the `consul` stats group of `/v1/agent/self`. Raft has its own group
+    /// ([`Raft::stats`]).
     pub fn stats(&self) -> BTreeMap<String, String> {
         BTreeMap::from([
             ("acl".to_owned(), if self.acl().enabled { "enabled" } else { "disabled" }.to_owned()),
@@ -338,7 +344,7 @@ fn raft_config(config: &ServerConfig) -> RaftConfig {
     }
 }
 
-/// Lets the cache of shared reads forget what nobody asks for any more.
+/// Periodically evicts unused entries from the shared result cache.
 async fn sweep(server: Server) {
     let mut ticks = tokio::time::interval(SWEEP_INTERVAL);
     loop {

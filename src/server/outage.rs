@@ -19,7 +19,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP status for a cluster that needs no recovery.
 const CONFLICT: u16 = 409;
 
-/// What a recovery would do.
+/// The plan for an outage recovery.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RecoveryPlan {
@@ -69,7 +69,8 @@ impl Server {
     /// set. A plan without `survivors` proposes the reachable servers.
     ///
     /// # Errors
-    /// The token lacks `operator:write`, the cluster has a leader or can elect one, or the survivors are invalid.
+    /// Returns an error if the token lacks `operator:write`, the cluster has a leader or can elect
+    /// one, or the survivors are invalid.
     pub fn recover_outage<'a>(
         &'a self,
         token: &'a str,

@@ -129,7 +129,7 @@ async fn check(server: &Server) -> Result<ReplicaReport> {
     Ok(report)
 }
 
-/// Why there is no hash of a server.
+/// Why a server's hash is unavailable.
 struct Missing {
     status: ReplicaStatus,
     detail: String,

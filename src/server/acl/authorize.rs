@@ -1,4 +1,4 @@
-//! `ACL.Authorize`: decisions for who asks what a token may do (`spec/acl-and-tls.md` 9.2).
+//! `ACL.Authorize`: evaluates a batch of permission checks for a token (`spec/acl-and-tls.md` 9.2).
 
 use crate::{AnsweredBy, Endpoint, Server};
 use futures::future::BoxFuture;
@@ -7,11 +7,11 @@ use tribune_rpc::method::AclAuthorize;
 use tribune_types::acl::*;
 use tribune_types::{Error, Result};
 
-/// Most decisions at once.
+/// Maximum number of checks in one request.
 const MOST: usize = 64;
 
 impl Endpoint for AclAuthorize {
-    /// Decisions hold in the datacenter of who decides.
+    /// The result is valid for the datacenter that evaluates the request.
     const ANSWERED_BY: AnsweredBy = AnsweredBy::Datacenter;
 
     fn serve(server: &Server, args: AclAuthorizationsRequest) -> BoxFuture<'_, Result<Vec<AclAuthorizationResponse>>> {
@@ -55,8 +55,8 @@ mod tests {
         assert!(decide("key", "list").expect("decided").allow);
         assert!(!decide("acl", "read").expect("decided").allow);
         assert!(decide("intention", "write").expect("decided").allow);
-        assert_eq!(decide("foo", "read").expect_err("senseless").text, "Invalid ACL resource requested: \"foo\"");
-        assert_eq!(decide("key", "foo").expect_err("senseless").text, "Invalid access level for key resource: foo");
-        assert_eq!(decide("node", "list").expect_err("senseless").text, "Invalid access level for node resource: list");
+        assert_eq!(decide("foo", "read").expect_err("invalid").text, "Invalid ACL resource requested: \"foo\"");
+        assert_eq!(decide("key", "foo").expect_err("invalid").text, "Invalid access level for key resource: foo");
+        assert_eq!(decide("node", "list").expect_err("invalid").text, "Invalid access level for node resource: list");
     }
 }

@@ -1,4 +1,4 @@
-//! `ACL.BootstrapTokens`: the first token (`spec/acl-and-tls.md` 2.2).
+//! `ACL.BootstrapTokens`: creates the initial management token (`spec/acl-and-tls.md` 2.2).
 
 use super::{fresh_id, is_token_id};
 use crate::{AnsweredBy, Endpoint, Server};
@@ -10,13 +10,13 @@ use tribune_types::acl::*;
 use tribune_types::validate::check_uuid;
 use tribune_types::{Error, Index, Result, Timestamp};
 
-/// File in the data directory of the leader that holds the index of the bootstrap that is to be undone.
+/// File in the leader's data directory that holds the index of the bootstrap to reset.
 const RESET_FILE: &str = "acl-bootstrap-reset";
 
 /// Description of the token.
 const DESCRIPTION: &str = "Bootstrap Token (Global Management)";
 
-/// A token that everything may be done with.
+/// Builds a token with the global-management policy.
 pub(crate) fn management_token(accessor: String, secret: String, description: &str) -> AclToken {
     let mut token = AclToken {
         accessor_id: accessor,
@@ -34,7 +34,7 @@ fn reset_path(server: &Server) -> Option<PathBuf> {
     server.config().data_dir.as_ref().map(|dir| dir.join(RESET_FILE))
 }
 
-/// The index in the reset file; 0 when there is none to be read.
+/// Returns the index in the reset file, or 0 if the file is missing or invalid.
 async fn reset_index(server: &Server) -> Index {
     let Some(path) = reset_path(server) else { return 0 };
     let text = match tokio::fs::read_to_string(&path).await {

@@ -1,4 +1,4 @@
-//! Links, identities and templates of tokens and roles: what they must look like, and how they are kept
+//! Validates and normalizes the links, identities and templated policies of tokens and roles
 //! (`spec/acl-and-tls.md` 8, 9.3, 9.5).
 
 use std::collections::BTreeSet;
@@ -10,10 +10,10 @@ use tribune_types::acl::{
 use tribune_types::validate::check_uuid;
 use tribune_types::{Error, Result, go_quote};
 
-/// Why an identity cannot have this name.
+/// Explanation appended to errors about invalid identity names.
 const NAME_RULE: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
 
-/// Links by id, without names, each once.
+/// Resolves links to IDs, clears their names and removes duplicates.
 fn resolve_links(
     links: &[AclLink],
     kind: &str,
@@ -51,7 +51,7 @@ fn role_links(state: &Snapshot, links: &[AclLink]) -> Result<Vec<AclLink>> {
     resolve_links(links, "role", by_id, by_name)
 }
 
-/// What the identities stand on; it is named in some refusals.
+/// The object that the identities belong to. Some error messages name it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
     Token { local: bool },
@@ -67,7 +67,7 @@ impl Owner {
     }
 }
 
-/// Identities by name; one that is named twice holds where either does.
+/// Validates service identities, sorts them by name and merges the datacenters of duplicates.
 fn service_identities(identities: &[ServiceIdentity], owner: Owner) -> Result<Vec<ServiceIdentity>> {
     for identity in identities {
         let (name, quoted) = (&identity.service_name, go_quote(&identity.service_name));
@@ -158,10 +158,10 @@ fn templated_policies(policies: &[TemplatedPolicy], owner: Owner) -> Result<Vec<
     Ok(kept)
 }
 
-/// Checks what a token stands for and brings it into the form that is stored.
+/// Validates and normalizes a token's links, identities and templated policies.
 ///
 /// # Errors
-/// The texts of `spec/acl-and-tls.md` 9.3.
+/// Returns the errors listed in `spec/acl-and-tls.md` 9.3.
 pub(super) fn settle_token(state: &Snapshot, token: &mut AclToken) -> Result<()> {
     let owner = Owner::Token { local: token.local };
     token.policies = policy_links(state, &token.policies)?;
@@ -172,10 +172,10 @@ pub(super) fn settle_token(state: &Snapshot, token: &mut AclToken) -> Result<()>
     Ok(())
 }
 
-/// The same for a role.
+/// Validates and normalizes a role's links, identities and templated policies.
 ///
 /// # Errors
-/// The texts of `spec/acl-and-tls.md` 9.5.
+/// Returns the errors listed in `spec/acl-and-tls.md` 9.5.
 pub(super) fn settle_role(state: &Snapshot, role: &mut AclRole) -> Result<()> {
     role.policies = policy_links(state, &role.policies)?;
     role.service_identities = service_identities(&role.service_identities, Owner::Role)?;

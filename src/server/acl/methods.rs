@@ -55,7 +55,7 @@ impl Endpoint for AclAuthMethodSet {
     }
 }
 
-/// Refuses a method that cannot be stored.
+/// Validates an auth method before it is stored.
 fn check_method(server: &Server, method: &mut AuthMethod) -> Result<()> {
     let invalid = |why: &str| Error::new(format!("Invalid Auth Method: {why}"));
     if method.name.is_empty() {

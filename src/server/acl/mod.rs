@@ -1,7 +1,8 @@
-//! `ACL.*`: tokens, policies, roles, auth methods and binding rules; one file a kind (`spec/acl-and-tls.md` 1, 2, 9, 10).
+//! The `ACL.*` endpoints for tokens, policies, roles, auth methods and binding rules
+//! (`spec/acl-and-tls.md` 1, 2, 9, 10).
 //!
-//! Policies, roles and global tokens belong to the primary datacenter: their writes are answered there, and the other
-//! datacenters have copies. Reads come from the own copy where there is one.
+//! Writes of policies, roles and global tokens go to the primary datacenter, and secondary
+//! datacenters replicate them. Reads use the local replica if there is one.
 
 mod auth_methods;
 mod authorize;
@@ -27,41 +28,43 @@ use tribune_types::acl::is_reserved_id;
 use tribune_types::{Error, Result};
 
 impl Server {
-    /// Refuses while ACLs are off.
+    /// Returns an error if ACLs are disabled.
     fn acl_enabled(&self) -> Result<()> {
         if self.config().acl.enabled { Ok(()) } else { Err(Error::acl_disabled()) }
     }
 
-    /// The permissions of a caller of one of these methods.
+    /// Checks that ACLs are enabled and resolves the caller's token.
     async fn acl_caller(&self, secret: &str) -> Result<Authorizer> {
         self.acl_enabled()?;
         self.resolve(secret).await
     }
 
-    /// Lets a caller pass that may change the ACL system.
+    /// Checks that the caller has `acl:write`.
     async fn acl_writer(&self, secret: &str) -> Result<()> {
         self.acl_caller(secret).await?.check(Resource::Acl, Access::Write, "")
     }
 
-    /// Tokens of the own datacenter exist and are known: here is the primary datacenter, or tokens are replicated.
+    /// Returns true if this datacenter stores tokens: it is the primary, or token replication is
+    /// on.
     pub(super) fn has_tokens(&self) -> bool {
         let acl = &self.config().acl;
         acl.is_primary() || (acl.token_replication && !acl.tokens.replication().is_empty())
     }
 }
 
-/// The refusal of an operation on something that is not there.
+/// Builds the error for an ACL object that does not exist.
 fn absent(thing: &str) -> Error {
     Error::acl_not_found(&format!("{thing} does not exist"))
 }
 
-/// Some of the state lets a list or one object be seen.
+/// Checks that ACLs are enabled and the caller has `acl:read`.
 fn check_read(server: &Server, authorizer: &Authorizer) -> Result<()> {
     server.acl_enabled()?;
     authorizer.check(Resource::Acl, Access::Read, "")
 }
 
-/// An id that nothing has: the state machine must not roll dice.
+/// Generates an unused ID. This happens before the Raft apply because the FSM must be
+/// deterministic.
 fn fresh_id(server: &Server, taken: impl Fn(&Snapshot, &str) -> bool) -> String {
     let state = server.store().snapshot();
     loop {
@@ -72,7 +75,7 @@ fn fresh_id(server: &Server, taken: impl Fn(&Snapshot, &str) -> bool) -> String 
     }
 }
 
-/// The text is a token's accessor or secret.
+/// Returns true if `id` is the accessor ID or secret ID of a token.
 fn is_token_id(state: &Snapshot, id: &str) -> bool {
     let ws = &mut WatchSet::none();
     state.acl_token(ws, id).1.is_some() || state.acl_token_by_secret(ws, id).1.is_some()

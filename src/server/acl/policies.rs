@@ -73,7 +73,7 @@ impl Endpoint for AclPolicySet {
     }
 }
 
-/// Refuses a policy that cannot be stored, and gives a new one its id.
+/// Validates a policy before it is stored, and assigns an ID to a new one.
 fn check_policy(server: &Server, policy: &mut AclPolicy) -> Result<()> {
     let state = server.store().snapshot();
     let invalid = |why: &str| Error::new(format!("Invalid Policy: {why}"));
@@ -105,7 +105,7 @@ fn check_policy(server: &Server, policy: &mut AclPolicy) -> Result<()> {
     Rules::parse(&policy.rules).map(drop)
 }
 
-/// A builtin policy can be renamed and described, nothing else.
+/// Allows only the name and description of a builtin policy to change.
 fn check_builtin(policy: &AclPolicy, stored: &AclPolicy) -> Result<()> {
     let Some(builtin) = BuiltinPolicy::with_id(&stored.id) else { return Ok(()) };
     let refuse = |what: &str| {
@@ -142,7 +142,7 @@ impl Endpoint for AclPolicyDelete {
     }
 }
 
-/// The token of a caller who asks what it is linked to.
+/// Looks up the caller's own token. An expired token counts as unknown.
 pub(super) fn own_token(server: &Server, state: &Snapshot, secret: &str) -> Result<Arc<AclToken>> {
     server.acl_enabled()?;
     let secret = if secret.is_empty() { ANONYMOUS_SECRET } else { secret };

@@ -1,4 +1,4 @@
-//! Reads of tokens.
+//! Token read endpoints.
 
 use super::check_read;
 use crate::endpoints::catalog::at;
@@ -13,7 +13,7 @@ use tribune_types::acl::*;
 use tribune_types::secret::REDACTED;
 use tribune_types::{Error, Result, Timestamp};
 
-/// The caller may see secrets.
+/// Returns true if the caller may see secret IDs.
 fn sees_secrets(cx: &ReadContext<'_>) -> bool {
     cx.allows(Resource::Acl, Access::Write, "")
 }
@@ -25,7 +25,7 @@ fn redacted(token: Arc<AclToken>) -> Arc<AclToken> {
 impl ReadEndpoint for AclTokenRead {
     fn read(cx: &mut ReadContext<'_>, args: &AclTokenGetRequest) -> Result<AclTokenResponse> {
         let by_accessor = args.token_id_type == "accessor";
-        // who knows the secret may see all that it opens
+        // Knowing the secret ID is enough to read the token.
         match by_accessor {
             true => check_read(cx.server, cx.authorizer)?,
             false => cx.server.acl_enabled()?,
@@ -55,7 +55,7 @@ impl ReadEndpoint for AclTokenRead {
         Ok(reply)
     }
 
-    /// Whether its time is over no watch tells.
+    /// Expiry does not trigger a watch, so the result cannot be shared.
     fn shareable(_args: &AclTokenGetRequest) -> bool {
         false
     }
@@ -85,7 +85,7 @@ fn synthetic(found: Synthetic, datacenters: &[String], into: &mut Policies) {
     into.insert(policy.id.clone(), Arc::new(policy));
 }
 
-/// The policies that identities and templates stand for.
+/// Adds the synthetic policies of identities and templated policies to `into`.
 fn implied(services: &[ServiceIdentity], nodes: &[NodeIdentity], templates: &[TemplatedPolicy], into: &mut Policies) {
     for identity in services {
         synthetic(SERVICE.policy(&identity.service_name), &identity.datacenters, into);
@@ -100,7 +100,7 @@ fn implied(services: &[ServiceIdentity], nodes: &[NodeIdentity], templates: &[Te
     }
 }
 
-/// Adds what a token leads to (`spec/acl-and-tls.md` 9.2).
+/// Adds the token's roles and effective policies to the response (`spec/acl-and-tls.md` 9.2).
 fn expand(cx: &mut ReadContext<'_>, token: &AclToken, reply: &mut AclTokenResponse) {
     let ids: Vec<String> = token.roles.iter().map(|link| link.id.clone()).collect();
     let roles = cx.state.acl_roles_of(cx.watch, &ids).1;
@@ -149,7 +149,7 @@ impl ReadEndpoint for AclTokenList {
         !server.has_tokens()
     }
 
-    /// The local tokens of the primary are none of the own datacenter.
+    /// The primary's local tokens are not valid in this datacenter.
     fn reads_fit_primary(args: &mut AclTokenListRequest) {
         (args.include_local, args.include_global) = (false, true);
     }

@@ -1,5 +1,4 @@
-//! How the copying of policies, roles and tokens goes; the copying itself is a duty of the leader
-//! (`spec/acl-and-tls.md` 11).
+//! ACL replication status (`spec/acl-and-tls.md` 11). Replication itself runs as a leader task.
 
 use crate::leader::rollback::Pauses;
 use crate::{AnsweredBy, Endpoint, Server};
@@ -10,7 +9,7 @@ use tribune_types::acl::AclReplicationStatus;
 use tribune_types::requests::DcRequest;
 use tribune_types::{Result, Timestamp};
 
-/// What a leader tells of its copying.
+/// The replication status that the leader reports.
 #[derive(Default)]
 pub(crate) struct Replication {
     status: Mutex<AclReplicationStatus>,
@@ -19,7 +18,7 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    /// It begins, with or without tokens.
+    /// Marks replication as running, with or without token replication.
     pub(crate) fn start(&self, source: &str, tokens: bool) {
         *self.status.lock() = AclReplicationStatus {
             enabled: true,
@@ -30,19 +29,19 @@ impl Replication {
         };
     }
 
-    /// It is another server's business now.
+    /// Marks replication as stopped after a loss of leadership.
     pub(crate) fn stop(&self) {
         self.status.lock().running = false;
     }
 
-    /// A round succeeded; `note` tells of what.
+    /// Records a successful round. `note` updates the status of the replicated kind.
     pub(crate) fn succeeded(&self, note: impl FnOnce(&mut AclReplicationStatus)) {
         let mut status = self.status.lock();
         status.last_success = Timestamp::now();
         note(&mut status);
     }
 
-    /// A round failed.
+    /// Records a failed round.
     pub(crate) fn failed(&self, why: &str) {
         let mut status = self.status.lock();
         status.last_error = Timestamp::now();

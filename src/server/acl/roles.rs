@@ -72,7 +72,7 @@ impl Endpoint for AclRoleSet {
     }
 }
 
-/// Refuses a role that cannot be stored under its id and name, and gives a new one its id.
+/// Validates a role's ID and name, and assigns an ID to a new role.
 fn check_role(server: &Server, role: &mut AclRole) -> Result<()> {
     let state = server.store().snapshot();
     let invalid = |why: &str| Error::new(format!("Invalid Role: {why}"));

@@ -11,10 +11,10 @@ use tribune_types::acl::*;
 use tribune_types::validate::check_uuid;
 use tribune_types::{Error, Result, go_quote};
 
-/// Why nothing of this works in a datacenter without tokens of its own.
+/// Error message for a datacenter that does not store tokens.
 pub(super) const NEEDS_TOKENS: &str = "Token replication is required for auth methods to function";
 
-/// Refuses in a datacenter without tokens of its own.
+/// Returns an error if ACLs are disabled or this datacenter does not store tokens.
 pub(super) fn check_tokens(server: &Server) -> Result<()> {
     server.acl_enabled()?;
     if server.has_tokens() { Ok(()) } else { Err(Error::new(NEEDS_TOKENS)) }
@@ -63,7 +63,7 @@ impl Endpoint for AclBindingRuleSet {
     }
 }
 
-/// Refuses a rule that cannot be stored, and gives a new one its id.
+/// Validates a binding rule before it is stored, and assigns an ID to a new one.
 fn check_rule(server: &Server, rule: &mut BindingRule) -> Result<()> {
     let state = server.store().snapshot();
     if rule.id.is_empty() {

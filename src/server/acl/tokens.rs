@@ -1,4 +1,4 @@
-//! Writes of tokens.
+//! Token write endpoints.
 
 use super::absent;
 use super::write::{Origin, create, update};
@@ -98,10 +98,10 @@ impl Endpoint for AclTokenDelete {
     }
 }
 
-/// Removes a token that is here.
+/// Deletes a token stored in this datacenter.
 ///
 /// # Errors
-/// The log refused it.
+/// Returns an error if the Raft apply fails.
 pub(crate) async fn delete(server: &Server, accessor: &str) -> Result<()> {
     let batch = AclTokenBatchDelete { token_ids: vec![accessor.to_owned()] };
     server.apply(Command::AclTokenDelete(batch), "Failed to apply token delete request: ").await.map(drop)

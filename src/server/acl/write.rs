@@ -1,4 +1,4 @@
-//! Tokens on their way into the log: what may be chosen, what may be changed, how long they live
+//! Validates and stores new and updated tokens: IDs, immutable fields and expiration
 //! (`spec/acl-and-tls.md` 5.5, 9.3).
 
 use super::identities::settle_token;
@@ -9,16 +9,16 @@ use tribune_types::acl::{AclToken, AclTokenBatchSet, RESERVED_ID_PREFIX, is_rese
 use tribune_types::validate::check_uuid;
 use tribune_types::{Error, GoDuration, Result, Timestamp, go_quote};
 
-/// Where a new token comes from.
+/// How a new token was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Somebody who may write tokens.
+    /// By a caller with `acl:write`.
     Writer,
-    /// A login: it has an auth method, and must grant something.
+    /// By a login. The token has an auth method and must grant some permission.
     Login,
 }
 
-/// What this server cannot write.
+/// Checks that this datacenter may write the token.
 fn check_place(server: &Server, token: &AclToken) -> Result<()> {
     if !server.has_tokens() {
         return Err(Error::new("Cannot upsert tokens within this datacenter"));
@@ -29,7 +29,7 @@ fn check_place(server: &Server, token: &AclToken) -> Result<()> {
     Ok(())
 }
 
-/// An id that was chosen, or one that nobody has.
+/// Validates a caller-supplied ID, or generates one if it is empty.
 fn settle_id(server: &Server, chosen: &str, field: &str) -> Result<String> {
     if chosen.is_empty() {
         return Ok(fresh_id(server, is_token_id));
@@ -47,7 +47,7 @@ fn settle_id(server: &Server, chosen: &str, field: &str) -> Result<String> {
     Ok(chosen.to_owned())
 }
 
-/// Turns the wanted life into an end that is near enough and far enough.
+/// Converts the TTL to an expiration time and checks it against the minimum and maximum.
 fn settle_end(server: &Server, token: &mut AclToken) -> Result<()> {
     let ttl = token.expiration_ttl;
     if ttl.0 < 0 {
@@ -80,7 +80,7 @@ fn settle_end(server: &Server, token: &mut AclToken) -> Result<()> {
 /// Stores a new token.
 ///
 /// # Errors
-/// The texts of `spec/acl-and-tls.md` 9.3.
+/// Returns the errors listed in `spec/acl-and-tls.md` 9.3.
 pub(crate) async fn create(server: &Server, mut token: AclToken, origin: Origin) -> Result<AclToken> {
     check_place(server, &token)?;
     token.accessor_id = settle_id(server, &token.accessor_id, "AccessorID")?;
@@ -93,10 +93,10 @@ pub(crate) async fn create(server: &Server, mut token: AclToken, origin: Origin)
     store(server, token, origin).await
 }
 
-/// Replaces what may change of a stored token.
+/// Updates the mutable fields of a stored token.
 ///
 /// # Errors
-/// The texts of `spec/acl-and-tls.md` 9.3.
+/// Returns the errors listed in `spec/acl-and-tls.md` 9.3.
 pub(super) async fn update(server: &Server, mut token: AclToken) -> Result<AclToken> {
     check_place(server, &token)?;
     if check_uuid(&token.accessor_id).is_err() {

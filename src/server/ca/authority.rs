@@ -1,4 +1,5 @@
-//! The authority in the state: made by the first leader, looked up by whoever signs.
+//! The CA's stored state: initialization by the first leader, lookup for signing, root rotation and
+//! pruning.
 
 use super::provider::{Made, Signer, make, state_id};
 use super::settings::BuiltIn;
@@ -8,17 +9,17 @@ use tribune_state::{Command, Outcome, WatchSet};
 use tribune_types::ca::{CaConfiguration, CaOp, CaProviderState, CaRequest, CaRoot};
 use tribune_types::{Error, GoDuration, Result, Timestamp};
 
-/// What signs now.
+/// The active CA configuration, root and provider state.
 pub(super) struct Authority {
     pub config: Arc<CaConfiguration>,
     pub root: Arc<CaRoot>,
     pub state: Arc<CaProviderState>,
 }
 
-/// The authority with its key.
+/// Returns the active CA, including its private key.
 ///
 /// # Errors
-/// There is none yet.
+/// Returns an error if the CA is not initialized yet.
 pub(super) fn active(server: &Server) -> Result<Authority> {
     let uninitialized = || Error::new("CA is uninitialized and unable to sign certificates yet: provider is nil");
     let snapshot = server.store().snapshot();
@@ -35,24 +36,24 @@ async fn change(server: &Server, request: CaRequest) -> Result<Outcome> {
     server.apply(Command::Ca(Box::new(request)), "").await
 }
 
-/// A number that no certificate of this authority has.
+/// Allocates the next certificate serial number through Raft.
 pub(super) async fn serial(server: &Server) -> Result<u64> {
     match change(server, CaRequest { op: CaOp::IncrementProviderSerial, ..CaRequest::default() }).await? {
         Outcome::Number(serial) => Ok(serial),
-        other => Err(Error::new(format!("unexpected answer to a request for a serial number: {other:?}"))),
+        other => Err(Error::new(format!("unexpected response to a request for a serial number: {other:?}"))),
     }
 }
 
-/// Stores what the provider keeps.
+/// Stores the provider state.
 pub(super) async fn keep(server: &Server, state: CaProviderState) -> Result<()> {
     let request = CaRequest { op: CaOp::SetProviderState, provider_state: Some(state), ..CaRequest::default() };
     change(server, request).await.map(drop)
 }
 
-/// Stores a configuration, with roots if those change.
+/// Stores the CA configuration, the roots, or both, with check-and-set.
 ///
 /// # Errors
-/// Somebody else changed it meanwhile.
+/// Returns an error if they were modified concurrently.
 pub(super) async fn store(server: &Server, config: Option<CaConfiguration>, roots: Option<Vec<CaRoot>>) -> Result<()> {
     let op = match (&config, &roots) {
         (Some(_), Some(_)) => CaOp::SetRootsConfig,
@@ -66,7 +67,7 @@ pub(super) async fn store(server: &Server, config: Option<CaConfiguration>, root
     }
 }
 
-/// Makes sure of the configuration and of a root with its key, in the primary datacenter.
+/// Initializes the CA configuration and root in the primary datacenter, if necessary.
 pub(crate) async fn ensure(server: &Server) -> Result<()> {
     let Some(settings) = &server.config().connect else { return Ok(()) };
     let stored = server.store().snapshot().ca_config();
@@ -74,8 +75,8 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
         Some(config) if !config.cluster_id.is_empty() => {
             if let Some(wanted) = settings.cluster_id().filter(|wanted| *wanted != config.cluster_id) {
                 tracing::warn!(
-                    target: "agent.server.connect", wanted = %wanted, cluster_id = %config.cluster_id,
-                    "cluster_id of the configuration is not used: a cluster keeps the id that it began with"
+                    target: "agent.server.connect", configured = %wanted, cluster_id = %config.cluster_id,
+                    "ignoring the configured cluster_id: the ID of an existing cluster cannot change"
                 );
             }
             CaConfiguration::clone(&config)
@@ -91,7 +92,7 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
         return Ok(());
     }
     let made = new_root(server, &built_in, &config).await?;
-    // roots whose key is lost stay trusted as long as they would have
+    // Roots whose key is lost remain trusted for the usual period.
     let roots = succeeded(server, made.root);
     store(server, None, Some(roots)).await?;
     tracing::info!(
@@ -102,7 +103,7 @@ pub(crate) async fn ensure(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// A root with its key, which is kept.
+/// Creates a root and stores its key.
 async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration) -> Result<Made> {
     let serial = serial(server).await?;
     let now = Timestamp::now().unix();
@@ -111,7 +112,7 @@ async fn new_root(server: &Server, settings: &BuiltIn, config: &CaConfiguration)
     Ok(made)
 }
 
-/// The roots with a new active one; the others no longer sign.
+/// Returns the roots with `new` as the active one and the previous one rotated out.
 fn succeeded(server: &Server, new: CaRoot) -> Vec<CaRoot> {
     let (_, before) = server.store().snapshot().ca_roots(&mut WatchSet::none());
     let mut roots: Vec<CaRoot> = before.iter().filter(|root| root.id != new.id).map(|root| (**root).clone()).collect();
@@ -123,11 +124,11 @@ fn succeeded(server: &Server, new: CaRoot) -> Vec<CaRoot> {
     roots
 }
 
-/// Brings a new configuration into force; with another key or root, the old root vouches for the new one. `force` goes on where
-/// it cannot.
+/// Applies a new CA configuration. If the key or root changes, the old root cross-signs the new
+/// one. With `force`, rotation proceeds even if cross-signing fails.
 ///
 /// # Errors
-/// Settings that cannot be used, or somebody else changed them meanwhile.
+/// Returns an error if the configuration is invalid or was modified concurrently.
 pub(super) async fn reconfigure(server: &Server, config: CaConfiguration, force: bool) -> Result<()> {
     let wanted = BuiltIn::read(&config).map_err(|text| match text.starts_with("could not initialize") {
         true => Error::new(text),
@@ -145,12 +146,12 @@ pub(super) async fn reconfigure(server: &Server, config: CaConfiguration, force:
         match Signer::of(&before.state, now).and_then(|signer| signer.cross_sign(&made.root, number, now)) {
             Ok(cross) => made.root.intermediate_certs = Some(vec![cross]),
             Err(why) if force => {
-                tracing::warn!(target: "agent.server.connect", error = %why, "the old CA root does not vouch for the new one");
+                tracing::warn!(target: "agent.server.connect", error = %why, "failed to cross-sign the new CA root with the old one");
             }
             Err(why) => {
                 return Err(Error::new(format!(
                     "The current root cannot cross-sign the new one: {why}. You can try again with \
-                     ForceWithoutCrossSigning, but connections may fail until everybody has the new one"
+                     ForceWithoutCrossSigning, but connections may fail until all proxies have the new root"
                 )));
             }
         }
@@ -161,7 +162,7 @@ pub(super) async fn reconfigure(server: &Server, config: CaConfiguration, force:
     Ok(())
 }
 
-/// Forgets roots that nobody can have a leaf of any more: those that ended their work two lives of a leaf ago.
+/// Removes roots that were rotated out more than two leaf TTLs ago and so have no valid leaves.
 pub(crate) async fn prune(server: &Server) -> Result<()> {
     let snapshot = server.store().snapshot();
     let Some(config) = snapshot.ca_config() else { return Ok(()) };

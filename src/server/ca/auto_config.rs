@@ -1,5 +1,5 @@
-//! `AutoConfig.InitialConfiguration`: an agent proves itself with a JSON web token and gets all that it needs
-//! (`spec/acl-and-tls.md` 17).
+//! `AutoConfig.InitialConfiguration`: an agent authenticates with a JWT and receives its initial
+//! configuration, ACL token and certificate (`spec/acl-and-tls.md` 17).
 
 use super::auto_encrypt::welcome;
 use crate::{AnsweredBy, Endpoint, Server};
@@ -16,16 +16,16 @@ use tribune_types::ca::CaSignRequest;
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Result, go_quote};
 
-/// Whom a server hands a configuration to, and what is in it.
+/// Authorization rules for auto-config requests, and the configuration that agents receive.
 pub struct AutoConfig {
     validator: jwt::Validator,
-    /// All must hold.
+    /// Claim assertions, all of which must hold.
     assertions: Vec<String>,
-    /// What is the same for all agents.
+    /// The configuration shared by all agents.
     common: Config,
 }
 
-/// What assertions may name.
+/// Returns the variables available to claim assertions.
 fn variables(node: &str, segment: &str, partition: &str) -> BTreeMap<String, String> {
     let partition = if partition.is_empty() { "default" } else { partition };
     let pairs = [("node", node), ("segment", segment), ("partition", partition)];
@@ -33,10 +33,10 @@ fn variables(node: &str, segment: &str, partition: &str) -> BTreeMap<String, Str
 }
 
 impl AutoConfig {
-    /// With these rules for tokens.
+    /// Creates the auto-config handler from JWT settings and claim assertions.
     ///
     /// # Errors
-    /// Rules that cannot be used.
+    /// Returns an error if the JWT settings or an assertion are invalid.
     pub fn new(tokens: jwt::JwtConfig, assertions: Vec<String>, common: Config) -> Result<AutoConfig> {
         let validator = jwt::Validator::of(tokens)
             .map_err(|why| Error::new(format!("auto_config.authorization.static has invalid configuration: {why}")))?;
@@ -51,7 +51,7 @@ impl AutoConfig {
         Ok(AutoConfig { validator, assertions, common })
     }
 
-    /// Lets an agent pass whose token says that it is who it claims to be.
+    /// Validates the agent's JWT and checks its claims against the assertions.
     async fn authorize(&self, request: &AutoConfigRequest) -> Result<()> {
         let denied = Error::denied;
         if request.jwt.len() > MAX_CREDENTIAL {
@@ -70,7 +70,7 @@ impl AutoConfig {
     }
 }
 
-/// Refuses names that could say something else inside of an assertion.
+/// Rejects names that could inject syntax into a claim assertion.
 fn check_names(request: &AutoConfigRequest) -> Result<()> {
     let bad = |text: &str| text.contains(|c: char| c.is_whitespace() || c.is_control() || "'\"`\\".contains(c));
     let fields = [("node", &request.node), ("segment", &request.segment), ("partition", &request.partition)];
@@ -81,7 +81,7 @@ fn check_names(request: &AutoConfigRequest) -> Result<()> {
     }
 }
 
-/// Refuses a request for the certificate of another agent.
+/// Rejects a CSR for any identity other than the requesting agent.
 fn check_csr(request: &AutoConfigRequest) -> Result<()> {
     let csr = Csr::from_pem(&request.csr).map_err(|why| Error::new(format!("Failed to parse CSR: {why}")))?;
     let uris = csr.names().uris();
@@ -100,13 +100,13 @@ fn check_csr(request: &AutoConfigRequest) -> Result<()> {
     Ok(())
 }
 
-/// The secret by which servers act for themselves; empty while ACLs are off.
+/// Returns the server management token, or an empty string if ACLs are disabled.
 fn own_secret(server: &Server) -> String {
     let entry = server.store().snapshot().system_metadata(SERVER_MANAGEMENT);
     entry.filter(|_| server.acl().enabled).map(|entry| entry.value.clone()).unwrap_or_default()
 }
 
-/// A new token for an agent.
+/// Creates a local token with the agent's node identity.
 async fn token(server: &Server, node: &str) -> Result<String> {
     let datacenter = server.config().datacenter.clone();
     let acl_token = AclToken {
@@ -119,7 +119,7 @@ async fn token(server: &Server, node: &str) -> Result<String> {
     Ok(server.call_anywhere::<AclTokenSet>(request).await?.secret_id)
 }
 
-/// Where the servers of the datacenter gossip.
+/// Returns the LAN gossip addresses of the live servers.
 fn join_addresses(server: &Server) -> Vec<String> {
     let Some(pool) = &server.gossip().lan else { return Vec::new() };
     let members = pool.members();
@@ -145,7 +145,7 @@ impl Endpoint for AutoConfigInitialConfiguration {
             if !request.csr.is_empty() {
                 check_csr(&request)?;
             }
-            tracing::info!(target: "agent.server.auto_config", node = %request.node, "configuration handed out");
+            tracing::info!(target: "agent.server.auto_config", node = %request.node, "issuing auto-config response");
             respond(server, &settings, request).await.map(|response| Protobuf::of(&response))
         })
     }
@@ -193,10 +193,10 @@ mod tests {
         assert!(with("value.node == \"${node}\" and \"${partition}\" == \"${segment}\"").is_err());
         assert!(with("value.node == \"${node}\"").is_ok());
         for bad in ["value.other == \"${node}\" (", "value.node == \"${place}\"", "nope == 1"] {
-            let error = with(bad).err().expect("refused").text;
+            let error = with(bad).err().expect("rejected").text;
             assert!(error.starts_with("auto_config.authorization.static.claim_assertion "), "{error}");
         }
-        let error = AutoConfig::new(jwt::JwtConfig::default(), Vec::new(), Config::default()).err().expect("refused");
+        let error = AutoConfig::new(jwt::JwtConfig::default(), Vec::new(), Config::default()).err().expect("rejected");
         assert!(error.text.starts_with("auto_config.authorization.static has invalid configuration: "), "{error}");
     }
 

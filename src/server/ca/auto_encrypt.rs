@@ -1,4 +1,5 @@
-//! `AutoEncrypt.Sign`: the first certificate of an agent, and whom it is to trust (`spec/acl-and-tls.md` 16).
+//! `AutoEncrypt.Sign`: issues an agent's first certificate along with the CA roots
+//! (`spec/acl-and-tls.md` 16).
 
 use crate::{AnsweredBy, Endpoint, Server};
 use futures::future::BoxFuture;
@@ -8,15 +9,15 @@ use tribune_types::ca::{CaSignRequest, IndexedCaRoots, IssuedCert, SignedRespons
 use tribune_types::requests::DcRequest;
 use tribune_types::{Error, Result};
 
-/// A certificate with those whom its holder is to trust.
+/// An issued certificate with the roots that its holder should trust.
 pub(super) struct Welcome {
     pub cert: IssuedCert,
     pub roots: IndexedCaRoots,
-    /// PEM of the authorities that the servers are configured with.
+    /// The CA certificates from the servers' TLS configuration, as PEM.
     pub manual_roots: Vec<String>,
 }
 
-/// Has the leader sign, and tells of the authorities.
+/// Has the leader sign the CSR and returns the certificate with the CA roots.
 pub(super) async fn welcome(server: &Server, request: CaSignRequest) -> Result<Welcome> {
     let cert = server.call_anywhere::<ConnectCaSign>(request).await?;
     let roots = server.call_anywhere::<ConnectCaRoots>(DcRequest::default()).await?;

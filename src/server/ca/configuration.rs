@@ -1,4 +1,5 @@
-//! `ConnectCA.ConfigurationGet` and `ConnectCA.ConfigurationSet`: for operators.
+//! `ConnectCA.ConfigurationGet` and `ConnectCA.ConfigurationSet`: read and update the CA
+//! configuration.
 
 use super::authority::reconfigure;
 use super::settings::PRIVATE_KEY;
@@ -11,7 +12,7 @@ use tribune_types::ca::{CaConfiguration, CaRequest};
 use tribune_types::requests::{DcRequest, Request};
 use tribune_types::{Error, Result};
 
-/// Stands where a private key is.
+/// Placeholder for a redacted private key.
 const HIDDEN: &str = "hidden";
 
 impl Endpoint for ConnectCaConfigurationGet {
@@ -60,7 +61,8 @@ impl Endpoint for ConnectCaConfigurationSet {
     }
 }
 
-/// Who writes back what was read means the key that was not shown.
+/// Replaces the redaction placeholder with the stored key, so a read-modify-write preserves the
+/// key.
 fn keep_hidden_key(config: &mut CaConfiguration, stored: &CaConfiguration) {
     let known = stored.config.as_ref().and_then(|settings| settings.get(PRIVATE_KEY));
     if let Some(settings) = &mut config.config

@@ -1,5 +1,5 @@
-//! How long the authority is good: a root that it made by itself is replaced in time, and an end that comes near is told of,
-//! in the log and by gauges.
+//! CA expiry: rotates a self-generated root before it expires, and reports upcoming expiry through
+//! logs and gauges.
 
 use super::authority::{active, reconfigure};
 use super::provider::{life_of, seconds};
@@ -13,24 +13,25 @@ use tribune_tls::x509::Key;
 use tribune_types::ca::CaConfiguration;
 use tribune_types::{Error, Result, Timestamp};
 
-/// Seconds to the end of the active root.
+/// Seconds until the active root expires.
 static ROOT: Gauge = Gauge::new("mesh.active-root-ca.expiry");
 
-/// Seconds to the end of the certificate that signs: the root, or the intermediate one of a secondary datacenter.
+/// Seconds until the signing certificate expires: the root, or the intermediate in a secondary
+/// datacenter.
 static SIGNING: Gauge = Gauge::new("mesh.active-signing-ca.expiry");
 
 const DAY: i64 = 86_400;
 
-/// Time before an end from which on it is warned of, unless that is more than a third of the whole life.
+/// How long before expiry warnings begin, capped at a third of the validity period.
 const WARNED: i64 = 30 * DAY;
 
-/// Time before the end of a root in which it is replaced, unless that is more than two fifths of its life.
+/// How long before expiry a root is rotated, capped at two fifths of the validity period.
 const REPLACED: i64 = 60 * DAY;
 
 /// Time between warnings.
 const AGAIN: Duration = Duration::from_secs(DAY as u64);
 
-/// Begin and end of a certificate, seconds since 1970.
+/// Validity period of a certificate, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Life {
     pub from: i64,
@@ -38,35 +39,37 @@ pub(super) struct Life {
 }
 
 impl Life {
-    /// Its end is near, or was.
+    /// Returns true if the certificate has expired or is about to.
     fn is_warned_of(self, now: i64) -> bool {
         self.to - now < WARNED.min((self.to - self.from) / 3)
     }
 
-    /// Says in the log that its end is near, or was.
+    /// Logs a message if the certificate has expired or is about to.
     fn warn(self, certificate: &str, now: i64) {
         let (ends, days) = (Timestamp::from_unix(self.to), (self.to - now) / DAY);
         if self.to <= now {
             tracing::error!(
                 target: "agent.server.connect", certificate, %ends,
-                "a certificate of the authority has ended, and nothing is signed any more: `connect ca rotate` makes another root"
+                "CA certificate has expired and can no longer sign: run `connect ca rotate` to create a new root"
             );
         } else if self.is_warned_of(now) {
             tracing::warn!(
                 target: "agent.server.connect", certificate, %ends, days,
-                "a certificate of the authority ends soon, and all others with it: `connect ca rotate` makes another root"
+                "CA certificate expires soon, along with all that it signed: run `connect ca rotate` to create a new root"
             );
         }
     }
 
-    /// It is time for another root than one with this life; leaves live for `leaf` seconds.
+    /// Returns true if a root with this validity is due for rotation. `leaf` is the leaf TTL in
+    /// seconds.
     fn is_replaced(self, leaf: i64, now: i64) -> bool {
         let part = (self.to - self.from) * 2 / 5;
         self.to - now < REPLACED.min(part).max(2 * leaf)
     }
 }
 
-/// The lives of the active root and of the certificate that signs, once there is an authority.
+/// Returns the validity periods of the active root and the signing certificate, if the CA is
+/// initialized.
 fn lives(state: &Snapshot) -> Option<(Life, Life)> {
     let (_, roots) = state.ca_roots(&mut WatchSet::none());
     let root = roots.into_iter().find(|root| root.active)?;
@@ -76,7 +79,7 @@ fn lives(state: &Snapshot) -> Option<(Life, Life)> {
     Some((life, signing.unwrap_or(life)))
 }
 
-/// Sets the gauges.
+/// Updates the expiry gauges.
 pub(crate) fn report(state: &Snapshot) {
     let now = Timestamp::now().unix();
     if let Some((root, signing)) = lives(state) {
@@ -85,7 +88,7 @@ pub(crate) fn report(state: &Snapshot) {
     }
 }
 
-/// Warns of ends that come near, every day and whenever the authority changes.
+/// Logs expiry warnings daily and whenever the roots change.
 pub(crate) async fn warn(server: &Server) {
     loop {
         let (found, changed) = server.store().read(|state, watch| {
@@ -106,7 +109,8 @@ pub(crate) async fn warn(server: &Server) {
     }
 }
 
-/// Replaces the root in time, unless an operator brought it. The old one vouches for the new one.
+/// Rotates the root before it expires, unless an operator supplied it. The old root cross-signs the
+/// new one.
 pub(crate) async fn rotate_in_time(server: &Server) -> Result<()> {
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
@@ -116,11 +120,11 @@ pub(crate) async fn rotate_in_time(server: &Server) -> Result<()> {
     if !settings.root_cert.is_empty() || !root.is_replaced(leaf, now) || next.is_replaced(leaf, now) {
         return Ok(());
     }
-    tracing::info!(target: "agent.server.connect", ends = %authority.root.not_after, "the root certificate is replaced in time");
+    tracing::info!(target: "agent.server.connect", ends = %authority.root.not_after, "rotating the CA root before it expires");
     reconfigure(server, with_new_key(&authority.config)?, root.to <= now).await
 }
 
-/// The configuration with a key that makes another root.
+/// Returns the configuration with a new private key, which forces a new root.
 fn with_new_key(config: &CaConfiguration) -> Result<CaConfiguration> {
     let (_, key) = Key::generate().map_err(Error::new)?;
     let mut config = config.clone();
@@ -137,7 +141,7 @@ mod tests {
     #[test]
     fn a_root_is_replaced_before_it_is_warned_of() {
         let year = 365 * DAY;
-        // life, life of leaves, time that is left, replaced, warned of
+        // Validity period, leaf TTL, time left, rotated, warned.
         let cases = [
             (10 * year, 3 * DAY, 61 * DAY, false, false),
             (10 * year, 3 * DAY, 59 * DAY, true, false),

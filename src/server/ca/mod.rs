@@ -1,8 +1,9 @@
-//! `ConnectCA.*`, `AutoEncrypt.Sign` and `AutoConfig.InitialConfiguration`: the certificate authority that the leader keeps,
-//! and the certificates that it signs for services and agents (`spec/mesh.md` 4 to 6, `spec/acl-and-tls.md` 16, 17).
+//! The Connect CA: `ConnectCA.*`, `AutoEncrypt.Sign` and `AutoConfig.InitialConfiguration`. The
+//! leader manages the CA and signs certificates for services and agents (`spec/mesh.md` 4 to 6,
+//! `spec/acl-and-tls.md` 16, 17).
 //!
-//! Its key is in the replicated state and leaves it in snapshots only, to other servers. A secondary datacenter signs with an
-//! intermediate certificate that the primary one gave it.
+//! The private key is part of the replicated state and leaves it only in snapshots sent to other
+//! servers. A secondary datacenter signs with an intermediate certificate issued by the primary.
 
 mod authority;
 mod auto_config;
@@ -35,16 +36,16 @@ use tribune_types::{Error, Result};
 const BUILT_IN: &str = "consul";
 
 impl Server {
-    /// The authority's settings.
+    /// Returns the CA settings.
     ///
     /// # Errors
-    /// It is off.
+    /// Returns an error if Connect is disabled.
     pub(super) fn ca_settings(&self) -> Result<&CaSettings> {
         let settings = self.config().connect.as_ref();
         settings.ok_or_else(|| Error::new("Connect must be enabled in order to use this endpoint"))
     }
 
-    /// Certificates are handed out to agents that come without one.
+    /// Returns true if auto-encrypt issues certificates to agents that have none.
     fn hands_out_certificates(&self) -> bool {
         self.config().auto_encrypt
     }

@@ -1,4 +1,4 @@
-//! How many requests are signed: so many per second, or so many at once (`spec/mesh.md` 4.1).
+//! Limits CSR signing by rate or by concurrency (`spec/mesh.md` 4.1).
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,20 +6,20 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tribune_rpc::Bucket;
 
-/// How long a request may wait for its turn.
+/// How long a request may wait for a permit.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Time between looks whether another request has been signed.
+/// Interval between attempts to get a permit.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// What has been signed of late, and what is being signed.
+/// A token bucket for the signing rate, and a count of the requests in flight.
 #[derive(Default)]
 pub struct Pace {
     bucket: Mutex<Option<Bucket>>,
     busy: AtomicUsize,
 }
 
-/// A request is being signed while this lives.
+/// Permission to sign one request. Dropping it releases the concurrency slot.
 pub struct Turn<'a>(Option<&'a AtomicUsize>);
 
 impl Drop for Turn<'_> {
@@ -31,8 +31,8 @@ impl Drop for Turn<'_> {
 }
 
 impl Pace {
-    /// Waits for the turn of a request: so many per second have one, and as many at once; where that is 0, so many at the same
-    /// time, or all where that is 0 too. Nothing when it would take too long.
+    /// Waits for a permit. `per_second` sets both the rate and the burst. If it is 0, `concurrent`
+    /// limits concurrency instead, and if both are 0 there is no limit. Returns `None` on timeout.
     pub async fn turn(&self, per_second: f64, concurrent: usize) -> Option<Turn<'_>> {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -48,7 +48,7 @@ impl Pace {
         }
     }
 
-    /// A turn, or how long to wait before the next look.
+    /// Returns a permit, or the delay before the next attempt.
     fn take(&self, per_second: f64, concurrent: usize, now: Instant) -> Result<Turn<'_>, Duration> {
         if per_second > 0.0 {
             let burst = per_second.max(1.0);

@@ -1,4 +1,4 @@
-//! The built-in provider: roots, what signs, and cross-signing (`spec/mesh.md` 4.2, 4.3).
+//! The built-in CA provider: root generation, signing and cross-signing (`spec/mesh.md` 4.2, 4.3).
 
 use super::lifetime::Life;
 use super::settings::BuiltIn;
@@ -8,31 +8,31 @@ use tribune_tls::x509::{Issuer, Key, Parsed, Request, Usage, pem_text, sha1_id};
 use tribune_types::Timestamp;
 use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot};
 
-/// Certificates begin a little early, for clocks that differ.
+/// Seconds by which certificates are backdated to allow for clock skew.
 pub(super) const EARLY: i64 = 60;
 
-/// Name of a root for humans.
+/// Display name of a root.
 const NAME: &str = "Consul CA Primary Cert";
 
-/// A root with its key.
+/// A root with its private key.
 pub(super) struct Made {
     pub root: CaRoot,
     pub state: CaProviderState,
 }
 
-/// The trust domain of a cluster.
+/// Returns the trust domain of a cluster.
 pub(crate) fn trust_domain(cluster_id: &str) -> String {
     format!("{cluster_id}.consul")
 }
 
-/// Hash of the settings that decide which root it is; the reference finds its row by it.
+/// Hashes the settings that identify a root. Consul uses this hash as the ID of the provider state.
 pub(super) fn state_id(settings: &BuiltIn, primary: bool) -> String {
     let text = format!("{},{},{primary}", settings.private_key, settings.root_cert);
     let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }
 
-/// The common name of an authority: `<prefix>-<random>.consul.ca.<first part of the cluster id>.consul`.
+/// Generates a CA common name: `<prefix>-<random>.consul.ca.<first part of the cluster id>.consul`.
 fn common_name(prefix: &str, cluster_id: &str) -> String {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     let mut random = tribune_env::rng();
@@ -40,33 +40,33 @@ fn common_name(prefix: &str, cluster_id: &str) -> String {
     format!("{prefix}-{part}.consul.ca.{}.consul", cluster_id.get(..8).unwrap_or(cluster_id))
 }
 
-/// Seconds of a life.
+/// Converts a TTL to whole seconds.
 pub(super) fn seconds(life: tribune_types::GoDuration) -> i64 {
     life.0 / 1_000_000_000
 }
 
-/// The first certificate of a text.
+/// Returns the first certificate in a PEM string, as DER.
 fn certificate(text: &str) -> Result<Vec<u8>, String> {
     let mut found = pem::certificates(text.as_bytes()).map_err(|_| "no PEM-encoded data found".to_owned())?;
     Ok(found.swap_remove(0).to_vec())
 }
 
-/// The life of a certificate, if it is one.
+/// Returns the validity period of a PEM certificate, or `None` if it does not parse.
 pub(super) fn life_of(text: &str) -> Option<Life> {
     let der = certificate(text).ok()?;
     let parsed = Parsed::of(&der).ok()?;
     Some(Life { from: parsed.not_before, to: parsed.not_after })
 }
 
-/// The identifier of the key in a certificate, which those that it signs name.
+/// Returns the subject key identifier of a PEM certificate.
 pub(super) fn key_id(text: &str) -> Result<String, String> {
     Ok(Parsed::of(&certificate(text)?)?.key_id_text())
 }
 
-/// A root: the one that the settings bring, or a new one.
+/// Builds a root from the operator-supplied key and certificate, generating whichever is missing.
 ///
 /// # Errors
-/// A key or a certificate that cannot be used.
+/// Returns an error if the key or certificate is invalid, or if they do not match.
 pub(super) fn make(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) -> Result<Made, String> {
     let (key, key_pem) = match settings.private_key.as_str() {
         "" => Key::generate()?,
@@ -84,7 +84,7 @@ pub(super) fn make(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) 
         }
         text => text.to_owned(),
     };
-    // a key of another certificate shows now
+    // Fail early if the key does not match the certificate.
     Issuer::new(&certificate(&root_cert)?, key)?;
     let state = CaProviderState {
         id: state_id(settings, true),
@@ -95,7 +95,7 @@ pub(super) fn make(settings: &BuiltIn, cluster_id: &str, serial: u64, now: i64) 
     Ok(Made { root: row(&root_cert, cluster_id)?, state })
 }
 
-/// The row of a root certificate, which becomes the active one.
+/// Builds the active `CaRoot` for a root certificate.
 fn row(root_cert: &str, cluster_id: &str) -> Result<CaRoot, String> {
     let der = certificate(root_cert)?;
     let parsed = Parsed::of(&der)?;
@@ -117,19 +117,20 @@ fn row(root_cert: &str, cluster_id: &str) -> Result<CaRoot, String> {
     })
 }
 
-/// What signs.
+/// Signs certificates with the root or intermediate key.
 pub(super) struct Signer {
     issuer: Issuer,
-    /// Life of its certificate, seconds since 1970.
+    /// Validity period of the signing certificate, in Unix seconds.
     not_before: i64,
     not_after: i64,
 }
 
 impl Signer {
-    /// The signer of an active root.
+    /// Creates the signer for the active provider state.
     ///
     /// # Errors
-    /// A row that cannot be used, or one whose time is over.
+    /// Returns an error if the stored key or certificate is invalid, or the certificate has
+    /// expired.
     pub fn of(state: &CaProviderState, now: i64) -> Result<Signer, String> {
         let (what, text) = match state.intermediate_cert.as_str() {
             "" => ("root", &state.root_cert),
@@ -146,25 +147,26 @@ impl Signer {
         Ok(Signer { issuer, not_before, not_after })
     }
 
-    /// The first half of its life is not over.
+    /// Returns true during the first half of the validity period.
     pub fn is_young(&self, now: i64) -> bool {
         now - self.not_before < (self.not_after - self.not_before) / 2
     }
 
-    /// Signs for a public key; PEM.
+    /// Issues a certificate for a public key and returns it as PEM.
     ///
     /// # Errors
-    /// A key that cannot sign.
+    /// Returns an error if signing fails.
     pub fn sign(&self, request: &mut Request, public: &[u8]) -> Result<String, String> {
         request.not_after = request.not_after.min(self.not_after);
         Ok(pem_text("CERTIFICATE", &self.issuer.issue(request, public)?))
     }
 
-    /// A certificate with which those who trust this root trust the new one, for as long as both are good: who was away for
-    /// long, or reads the roots once, goes on.
+    /// Cross-signs a new root, so clients that trust only this root accept the new one for as long
+    /// as both are valid. This covers clients that were offline for long or read the roots only
+    /// once.
     ///
     /// # Errors
-    /// A root that does not decode.
+    /// Returns an error if the new root cannot be parsed.
     pub fn cross_sign(&self, root: &CaRoot, serial: u64, now: i64) -> Result<String, String> {
         let der = certificate(&root.root_cert)?;
         let parsed = Parsed::of(&der)?;
@@ -182,7 +184,7 @@ impl Signer {
     /// Signs the intermediate certificate of a secondary datacenter.
     ///
     /// # Errors
-    /// A key that cannot sign.
+    /// Returns an error if signing fails.
     pub fn sign_intermediate(
         &self,
         settings: &BuiltIn,
@@ -220,7 +222,7 @@ mod tests {
 
     #[test]
     fn the_reference_finds_the_row_of_the_provider_by_its_id() {
-        // the id in a recorded snapshot
+        // Taken from a recorded Consul snapshot.
         let id = "07:80:c8:de:f6:41:86:29:8f:9c:b8:17:d6:48:c2:d5:c5:5c:7f:0c:03:f7:cf:97:5a:a7:c1:68:aa:23:ae:81";
         assert_eq!(state_id(&settings(), true), id);
     }
@@ -299,7 +301,7 @@ mod tests {
     #[test]
     fn an_authority_whose_time_is_over_signs_nothing() {
         let made = make(&settings(), CLUSTER, 1, 1_000_000_000).expect("a root");
-        let error = Signer::of(&made.state, now()).err().expect("refused");
+        let error = Signer::of(&made.state, now()).err().expect("rejected");
         assert_eq!(error, "root expired: certificate expired, expiration date: 2011-09-07T01:46:40Z");
     }
 }

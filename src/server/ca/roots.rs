@@ -1,4 +1,4 @@
-//! `ConnectCA.Roots`: whom to trust. Everybody may know.
+//! `ConnectCA.Roots`: lists the trusted CA roots. Requires no ACL permission.
 
 use super::provider::trust_domain;
 use crate::endpoints::catalog::at;

@@ -1,4 +1,5 @@
-//! A secondary datacenter: it signs with an intermediate certificate of the primary one (`spec/mesh.md` 4.2).
+//! The CA of a secondary datacenter, which signs with an intermediate issued by the primary
+//! (`spec/mesh.md` 4.2).
 
 use super::authority::{Authority, active, keep, serial, store};
 use super::provider::{Signer, key_id, state_id, trust_domain};
@@ -14,7 +15,8 @@ use tribune_types::ca::{CaConfiguration, CaProviderState, CaRoot, CaSignRequest,
 use tribune_types::requests::DcRequest;
 use tribune_types::{Error, GoDuration, Index, QueryOptions, Result, Timestamp};
 
-/// How long a question for the primary's roots stays open; then the age of the intermediate certificate is looked at.
+/// Wait time of the blocking query for the primary's roots. The intermediate's age is checked after
+/// each query.
 const WAIT: GoDuration = GoDuration::secs(600);
 
 impl Endpoint for ConnectCaSignIntermediate {
@@ -44,11 +46,11 @@ impl Endpoint for ConnectCaSignIntermediate {
     }
 }
 
-/// Makes sure of an intermediate certificate of the primary's root, and waits until those roots change. `seen` is the index of
-/// the last ones.
+/// Runs one blocking query for the primary's roots, then renews the intermediate if needed and
+/// stores the roots. `seen` is the index of the previous result.
 ///
 /// # Errors
-/// The primary datacenter cannot be asked, or refuses.
+/// Returns an error if the primary datacenter is unreachable or rejects a request.
 pub(crate) async fn follow_primary(server: &Server, seen: &mut Index) -> Result<()> {
     let token = server.acl().tokens.replication();
     let wait = if *seen > 0 { WAIT } else { GoDuration::ZERO };
@@ -73,7 +75,8 @@ pub(crate) fn adopted_trust_domain(server: &Server) -> Option<String> {
     adopted(server).map(|authority| trust_domain(&authority.config.cluster_id))
 }
 
-/// The intermediate certificate in force is of this root, and in the first half of its life.
+/// Returns true if the current intermediate was issued by `root` and is in the first half of its
+/// validity period.
 fn is_good(server: &Server, root: &CaRoot) -> bool {
     let now = Timestamp::now().unix();
     let Ok(authority) = active(server) else { return false };
@@ -101,7 +104,7 @@ async fn ensure(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
     adopt(server, primary).await
 }
 
-/// Gets an intermediate certificate.
+/// Requests a new intermediate certificate from the primary.
 async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Result<()> {
     let settings = BuiltIn::read(config).map_err(Error::new)?;
     let (key, key_pem) = Key::generate().map_err(Error::new)?;
@@ -120,14 +123,15 @@ async fn renew(server: &Server, config: &CaConfiguration, root: &CaRoot) -> Resu
         intermediate_cert,
         ..CaProviderState::default()
     };
-    // a certificate of another key shows now
+    // Fail early if the certificate does not match the key.
     Signer::of(&state, Timestamp::now().unix()).map_err(Error::new)?;
     keep(server, state).await?;
     tracing::info!(target: "agent.server.connect", "received new intermediate certificate from primary datacenter");
     Ok(())
 }
 
-/// Stores the primary's roots; the own intermediate certificate goes behind each leaf, and its key is the one that signs them.
+/// Stores the primary's roots. The local intermediate is added to the active root's chain, which is
+/// appended to each leaf, and its key becomes the signing key.
 async fn adopt(server: &Server, primary: &IndexedCaRoots) -> Result<()> {
     let snapshot = server.store().snapshot();
     let states = snapshot.ca_states();

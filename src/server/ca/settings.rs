@@ -1,4 +1,4 @@
-//! What the authority is told by configuration files and operators (`spec/mesh.md` 4.1).
+//! CA settings from configuration files and the API (`spec/mesh.md` 4.1).
 
 use super::BUILT_IN;
 use serde_json::{Map, Value};
@@ -28,33 +28,33 @@ const NAMES: [(&str, &str); 17] = [
     ("token", "Token"),
 ];
 
-/// The setting with the key of the root, which no answer shows.
+/// The setting that holds the root's private key. It is redacted in responses.
 pub(super) const PRIVATE_KEY: &str = "PrivateKey";
 
-/// The setting with the root that belongs to it.
+/// The setting that holds the root certificate for that key.
 pub(super) const ROOT_CERT: &str = "RootCert";
 
-/// Lives of certificates where nothing is said.
+/// Default certificate TTLs.
 const LIVES: [(&str, &str); 3] = [("LeafCertTTL", "72h"), ("IntermediateCertTTL", "8760h"), ("RootCertTTL", "87600h")];
 
-/// Signed requests per second where nothing is said.
+/// Default number of CSRs signed per second.
 const PER_SECOND: f64 = 50.0;
 
 const HOUR: GoDuration = GoDuration::secs(3600);
 const YEAR: GoDuration = GoDuration::secs(8760 * 3600);
 
-/// The `connect` block: what a new authority begins with.
+/// The `connect` block, which is the initial configuration of a new CA.
 #[derive(Clone, derive_more::Debug)]
 pub struct CaSettings {
     /// `ca_provider`
     pub provider: String,
-    /// `ca_config`, with the names of the API; a private key may be among them.
+    /// `ca_config`, keyed by the API's names. May contain a private key.
     #[debug("{}", hidden(config))]
     config: BTreeMap<String, Value>,
 }
 
 impl CaSettings {
-    /// The settings of a configuration file.
+    /// Reads the settings from the `connect` block of a configuration file.
     pub fn of(connect: &Map<String, Value>) -> CaSettings {
         let provider = connect.get("ca_provider").and_then(Value::as_str).filter(|name| !name.is_empty());
         let named = |key: &String| {
@@ -68,12 +68,12 @@ impl CaSettings {
         CaSettings { provider: provider.unwrap_or(BUILT_IN).to_owned(), config }
     }
 
-    /// `cluster_id`, which the configuration file has checked.
+    /// Returns the configured `cluster_id`, which was validated when the configuration was loaded.
     pub(super) fn cluster_id(&self) -> Option<String> {
         Some(self.config.get("cluster_id")?.as_str()?.to_lowercase())
     }
 
-    /// The configuration of a new cluster.
+    /// Returns the CA configuration for a new cluster.
     pub(super) fn first(&self) -> CaConfiguration {
         CaConfiguration {
             cluster_id: self.cluster_id().unwrap_or_else(|| tribune_env::uuid().to_string()),
@@ -84,7 +84,7 @@ impl CaSettings {
     }
 }
 
-/// The settings of the built-in provider, read and checked.
+/// Validated settings of the built-in provider.
 #[derive(Clone, derive_more::Debug, PartialEq)]
 pub(super) struct BuiltIn {
     pub leaf_life: GoDuration,
@@ -92,16 +92,16 @@ pub(super) struct BuiltIn {
     pub root_life: GoDuration,
     /// Signed requests per second; 0 for no limit.
     pub per_second: f64,
-    /// Requests that are signed at the same time, where there is no limit per second; 0 for no limit.
+    /// Maximum concurrent signings if there is no rate limit; 0 for no limit.
     pub concurrent: usize,
-    /// PEM of a key that the operator brought.
+    /// Operator-supplied private key, as PEM.
     #[debug("{}", hidden(private_key))]
     pub private_key: String,
-    /// PEM of the root that belongs to it.
+    /// The root certificate for that key, as PEM.
     pub root_cert: String,
 }
 
-/// Reads values by their names.
+/// Typed access to the provider's configuration map.
 struct Reader<'a>(&'a BTreeMap<String, Value>);
 
 impl Reader<'_> {
@@ -121,7 +121,7 @@ impl Reader<'_> {
         self.0.get(key).and_then(|value| value.as_f64().or_else(|| value.as_str()?.parse().ok()))
     }
 
-    /// A duration as text, or as a number of nanoseconds.
+    /// Reads a duration given as a string or as nanoseconds.
     fn life(&self, key: &str) -> Result<GoDuration, String> {
         match self.0.get(key) {
             Some(Value::Number(nanos)) => Ok(GoDuration(nanos.as_f64().unwrap_or(0.0) as i64)),
@@ -137,10 +137,10 @@ impl Reader<'_> {
 }
 
 impl BuiltIn {
-    /// Reads the settings.
+    /// Parses and validates the settings.
     ///
     /// # Errors
-    /// Another provider, a value that does not fit, or lives that do not fit each other.
+    /// Returns an error for an unsupported provider, an invalid value or inconsistent TTLs.
     pub fn read(config: &CaConfiguration) -> Result<BuiltIn, String> {
         match config.provider.as_str() {
             BUILT_IN => {}
@@ -207,7 +207,7 @@ impl BuiltIn {
             return Err("must provide a private key when providing a root cert".into());
         }
         if self.private_key.is_empty() && (kind == "rsa" || ![0.0, 256.0].contains(&bits)) {
-            return Err("keys are made with 256 bits of type 'ec'; bring others as PrivateKey".into());
+            return Err("only 256-bit 'ec' keys can be generated; supply other keys as PrivateKey".into());
         }
         Ok(())
     }

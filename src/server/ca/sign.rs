@@ -15,18 +15,18 @@ use tribune_types::ca::{CaLeafRequest, CaSignRequest, IssuedCert};
 use tribune_types::spiffe::{SpiffeId, Subject};
 use tribune_types::{Error, Result, Timestamp};
 
-/// Most names in a certificate.
+/// Maximum number of DNS and IP SANs in a certificate.
 const MAX_NAMES: usize = 64;
 
-/// Names of a request that may stand in a certificate.
+/// The validated SANs of a CSR.
 struct Wanted {
     id: SpiffeId,
     dns: Vec<String>,
     ips: Vec<IpAddr>,
 }
 
-/// A name that servers carry, in whichever datacenter: `server.<dc>.<domain>`, what is below it, and what stands for it in one of these
-/// datacenters.
+/// Returns true if `name` is reserved for servers: `server.<dc>.<domain>` for any datacenter, its
+/// subdomains, or a wildcard that covers it in one of `datacenters`.
 fn is_server_name(name: &str, domain: &str, datacenters: &[String]) -> bool {
     let name = name.trim_end_matches('.').to_lowercase();
     let Some(below) = name.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')) else { return name == "*" };
@@ -34,7 +34,7 @@ fn is_server_name(name: &str, domain: &str, datacenters: &[String]) -> bool {
     below == "*" || below.rsplit('.').nth(1) == Some("server") || datacenters.iter().any(stands_for)
 }
 
-/// A name as hosts have them (RFC 1123 2.1), perhaps with a star for its first label or with a port.
+/// Returns true for a host name (RFC 1123 2.1), optionally with a wildcard first label or a port.
 fn is_host_name(name: &str) -> bool {
     let is_label =
         |label: &str| !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_:".contains(&b));
@@ -42,7 +42,7 @@ fn is_host_name(name: &str) -> bool {
     name == "*" || name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label)
 }
 
-/// The identity in a request.
+/// Extracts the SPIFFE ID from the SANs of a CSR.
 fn identity(names: &Names) -> Result<SpiffeId> {
     let uris = names.uris();
     let [uri] = uris[..] else {
@@ -54,7 +54,7 @@ fn identity(names: &Names) -> Result<SpiffeId> {
     SpiffeId::parse(uri).map_err(Error::new)
 }
 
-/// An identity may be had by who may write what it stands for.
+/// Checks that the caller has write permission on the subject of the SPIFFE ID.
 fn permit(who: &Authorizer, subject: &Subject) -> Result<()> {
     match subject {
         Subject::Service(name) => who.check(Resource::Service, Access::Write, name),
@@ -70,7 +70,7 @@ impl Wanted {
         let mut id = identity(names)?;
         let own = &server.config().datacenter;
         if matches!(id.subject, Subject::Agent(_)) {
-            // its first certificate tells an agent the trust domain
+            // An agent only learns the trust domain from its first certificate.
             domain.clone_into(&mut id.host);
         } else if !id.host.eq_ignore_ascii_case(domain) {
             let text = format!("SPIFFE ID in CSR from a different trust domain: {}, we are {domain}", id.host);
@@ -86,10 +86,10 @@ impl Wanted {
             return Err(Error::new(format!("CSR SAN contains more than {MAX_NAMES} names")));
         }
         if let Some(name) = dns.iter().find(|name| !is_host_name(name)) {
-            return Err(Error::new(format!("CSR SAN contains a name that no host can have: {name:?}")));
+            return Err(Error::new(format!("CSR SAN contains an invalid host name: {name:?}")));
         }
         let server_name = server.config().tls.server_name(own).to_lowercase();
-        // no datacenter has a dot in its name
+        // Datacenter names contain no dots.
         let mut domains: Vec<String> = server_name.splitn(3, '.').skip(2).map(str::to_owned).collect();
         if id.subject != Subject::Server {
             domains.push(format!("peering.{domain}").to_lowercase());
@@ -97,7 +97,7 @@ impl Wanted {
         let mut datacenters = server.router().datacenters();
         datacenters.push(own.clone());
         match dns.iter().find(|name| domains.iter().any(|domain| is_server_name(name, domain, &datacenters))) {
-            Some(name) => Err(Error::new(format!("CSR SAN contains a name that only servers have: {name}"))),
+            Some(name) => Err(Error::new(format!("CSR SAN contains a name reserved for servers: {name}"))),
             None => Ok(Wanted { id, dns, ips }),
         }
     }
@@ -110,7 +110,7 @@ impl Endpoint for ConnectCaSign {
         Box::pin(async move {
             server.ca_settings()?;
             let csr = Csr::from_pem(&args.csr).map_err(Error::new)?;
-            // who may not have it learns nothing of the authority
+            // Authorize first, so that unauthorized callers learn nothing about the CA.
             permit(&server.resolve(&args.token).await?, &identity(csr.names())?.subject)?;
             let authority = active(server)?;
             let wanted = Wanted::of(server, &csr, &trust_domain(&authority.config.cluster_id))?;
@@ -119,7 +119,7 @@ impl Endpoint for ConnectCaSign {
     }
 }
 
-/// Signs what was found to be right.
+/// Issues a leaf certificate for a validated CSR.
 async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority) -> Result<IssuedCert> {
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
     let Some(_turn) = server.inner.ca_pace.turn(settings.per_second, settings.concurrent).await else {
@@ -130,7 +130,7 @@ async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority
     let signer = Signer::of(&authority.state, now).map_err(Error::new)?;
     let serial = match server.apply(Command::CaLeaf(CaLeafRequest::default()), "").await? {
         Outcome::Number(serial) => serial,
-        other => return Err(Error::new(format!("unexpected answer to a signing request: {other:?}"))),
+        other => return Err(Error::new(format!("unexpected response to a signing request: {other:?}"))),
     };
     let mut request = Request {
         serial: serial.to_be_bytes().to_vec(),
@@ -155,11 +155,11 @@ async fn issue(server: &Server, csr: &Csr, wanted: Wanted, authority: &Authority
     })
 }
 
-/// A certificate by which others know this server under a name, with its chain, and its key; both PEM. The key of the authority is in
-/// the state, so that no other server has to be asked.
+/// Issues this server a certificate for `name` and returns the chain and private key as PEM. The CA
+/// key is in the replicated state, so no RPC is needed.
 ///
 /// # Errors
-/// There is no authority yet.
+/// Returns an error if the CA is not initialized yet.
 pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String)> {
     let authority = active(server)?;
     let settings = BuiltIn::read(&authority.config).map_err(Error::new)?;
@@ -168,7 +168,8 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
     let (host, datacenter) = (trust_domain(&authority.config.cluster_id), server.config().datacenter.clone());
     let (key, key_pem) = Key::generate().map_err(Error::new)?;
     let mut request = Request {
-        // not from the counter, which only the leader moves; so long that no two are the same
+        // Only the leader advances the serial counter. A random serial of this length does not
+        // collide.
         serial: tribune_env::uuid().into_bytes().to_vec(),
         dns: vec![name.to_owned()],
         uris: vec![SpiffeId { host, datacenter, subject: Subject::Server }.uri()],
@@ -181,7 +182,7 @@ pub fn server_certificate(server: &Server, name: &str) -> Result<(String, String
     Ok((chain, key_pem))
 }
 
-/// A certificate that says no more than whom it is for.
+/// Returns an `IssuedCert` with only the identity fields set.
 fn named(id: SpiffeId) -> IssuedCert {
     let uri = id.uri();
     match id.subject {

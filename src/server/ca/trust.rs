@@ -1,13 +1,14 @@
-//! Servers that hand out certificates accept those who come with one: their TLS follows the roots.
+//! Keeps the Connect CA roots in the server's TLS configuration, so that it accepts the
+//! certificates it issued to agents.
 
 use crate::Server;
 use std::time::Duration;
 use tribune_tls::{Certificate, pem};
 
-/// Pause after a failure, such as a file that is being replaced.
+/// Delay before retrying after a failure, such as a file that is being replaced.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Keeps the roots in the TLS configuration of a server.
+/// Watches the CA roots and applies them to the server's TLS configuration.
 pub(crate) async fn follow(server: Server) {
     let mut known: Vec<Certificate> = Vec::new();
     loop {

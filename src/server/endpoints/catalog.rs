@@ -1,4 +1,5 @@
-//! `Catalog.*`: nodes and services, and the requests that register and remove them (`spec/semantics.md` 5).
+//! `Catalog.*`: registration, deregistration and queries of nodes and services (`spec/semantics.md`
+//! 5).
 
 use crate::endpoints::near::{sort_by_distance, sort_key_near};
 use crate::endpoints::owners::Owners;
@@ -51,7 +52,7 @@ impl Endpoint for CatalogRegister {
     }
 }
 
-/// Checks the fields of a register request and fills in what may be left out.
+/// Validates a register request and fills in defaults.
 fn prepare(args: &mut RegisterRequest) -> Result<()> {
     validate::node(&args.node, &args.id)?;
     validate::node_length(&args.node, &args.address, [&args.tagged_addresses, &args.node_meta])?;
@@ -72,7 +73,7 @@ fn prepare(args: &mut RegisterRequest) -> Result<()> {
     Ok(())
 }
 
-/// The check belongs to the service of the same request.
+/// Returns true if the check belongs to the service in the same request.
 fn belongs(check: &HealthCheck, args: &RegisterRequest) -> bool {
     args.service.as_ref().is_some_and(|service| is_same(&service.id, &check.service_id))
 }
@@ -110,7 +111,7 @@ fn vet_register(args: &RegisterRequest, owners: &Owners<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The request would change the stored node (`spec/semantics.md` 2.2).
+/// Returns true if the request would change the stored node (`spec/semantics.md` 2.2).
 fn changes_node(args: &RegisterRequest, node: &Node) -> bool {
     let differ = |a: &StringMap, b: &StringMap| !a.iter().flatten().eq(b.iter().flatten());
     !args.skip_node_update
@@ -151,7 +152,7 @@ impl Endpoint for CatalogDeregister {
     }
 }
 
-/// Write permission on the node suffices; else it takes that on the service of the instance or of the check.
+/// Requires `node:write`, or else `service:write` on the service of the instance or check.
 fn vet_deregister(args: &DeregisterRequest, owners: &Owners<'_>) -> Result<()> {
     if owners.who.allows(Resource::Node, Access::Write, &args.node) {
         return Ok(());
@@ -229,7 +230,7 @@ impl ReadEndpoint for CatalogListServices {
     }
 }
 
-/// Tags that a service request filters by: the list, or the single one of old clients.
+/// Returns the tags to filter by: the list, or the single tag that old clients send.
 pub(crate) fn wanted_tags(args: &ServiceRequest) -> Vec<String> {
     match (args.tag_filter, args.service_tags.is_empty(), args.service_tag.is_empty()) {
         (false, _, _) | (true, true, true) => Vec::new(),
@@ -242,19 +243,19 @@ pub(crate) fn wanted_tags(args: &ServiceRequest) -> Vec<String> {
     }
 }
 
-/// All pairs of `wanted` stand in `meta`.
+/// Returns true if `meta` contains every pair in `required`.
 fn meta_matches(meta: &StringMap, wanted: &BTreeMap<String, String>) -> bool {
     wanted.iter().all(|(key, value)| meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
 }
 
-/// The instance answers on this address: its own or one of its tagged ones.
+/// Returns true if `address` is the instance's address or one of its tagged addresses.
 fn has_address(row: &ServiceNode, address: &str) -> bool {
     let mut tagged = row.service_tagged_addresses.iter().flatten();
     row.service_address == address || tagged.any(|(_, tagged)| tagged.address == address)
 }
 
-/// Counts a lookup of a service as the reference does, but names that were not found and tags that nobody has are counted
-/// together: by DNS everybody can make up more of them than there is room for.
+/// Records metrics for a service lookup as Consul does, except that unknown names and tags get no
+/// labels of their own. Any DNS client could otherwise cause unbounded label cardinality.
 pub(crate) fn count_service_query(room: &ServiceMetrics, args: &ServiceRequest, empty: bool) {
     let names = if args.connect { &room.connect } else { &room.service };
     let service = ("service", args.service_name.as_str());
@@ -277,7 +278,7 @@ pub(crate) fn count_service_query(room: &ServiceMetrics, args: &ServiceRequest, 
     }
 }
 
-/// Counters of service lookups: query, query-tag, query-tags, not-found; plain and mesh.
+/// Counter names for plain and Connect lookups: query, query-tag, query-tags, not-found.
 pub(crate) struct ServiceMetrics {
     pub(crate) service: [&'static str; 4],
     pub(crate) connect: [&'static str; 4],
@@ -351,7 +352,7 @@ impl ReadEndpoint for CatalogServiceNodes {
 /// A node with its instances.
 type Present = (Arc<Node>, Vec<Arc<NodeService>>);
 
-/// A node with its instances, as far as the caller may see them.
+/// Returns a node and its instances, filtered by ACLs.
 fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result<(Index, Option<Present>)> {
     if args.node.is_empty() {
         return Err(Error::new("Must provide node"));
@@ -359,7 +360,7 @@ fn visible_node_services(cx: &mut ReadContext<'_>, args: &NodeRequest) -> Result
     let (mut index, found) = cx.state.node_services(cx.watch, &args.node);
     let found = found.filter(|(node, _)| cx.allows(Resource::Node, Access::Read, &node.node));
     let Some((node, mut services)) = found else {
-        // it is absent, or hidden and looks the same
+        // A hidden node must be indistinguishable from an absent one.
         return Ok((if cx.reads_all(Resource::Node) { index } else { cx.hide() }, None));
     };
     let all = cx.reads_all(Resource::Service);
@@ -400,17 +401,17 @@ impl ReadEndpoint for CatalogNodeServiceList {
     }
 }
 
-/// Metadata of a result with this index.
+/// Returns query metadata with this index.
 pub(crate) fn at(index: Index) -> QueryMeta {
     QueryMeta { index, ..QueryMeta::default() }
 }
 
-/// A check is visible with its node, and with its service when it has one.
+/// Returns true if the caller may read the check's node and, if it has one, its service.
 pub(crate) fn may_see_check(who: &Authorizer, check: &HealthCheck) -> bool {
     who.allows(Resource::Node, Access::Read, &check.node) && may_see_service(who, &check.service_name)
 }
 
-/// A service is visible by its name; what belongs to none is no secret.
+/// Returns true if the caller may read the service. An empty name means no service and is allowed.
 pub(crate) fn may_see_service(who: &Authorizer, name: &str) -> bool {
     name.is_empty() || who.allows(Resource::Service, Access::Read, name)
 }

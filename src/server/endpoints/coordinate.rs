@@ -1,4 +1,5 @@
-//! `Coordinate.*`: network coordinates (`spec/semantics.md` 16). Updates are collected and written together by the leader.
+//! `Coordinate.*`: network coordinates (`spec/semantics.md` 16). The leader writes updates in
+//! batches.
 
 use crate::endpoints::catalog::at;
 use crate::{AnsweredBy, Endpoint, ReadContext, ReadEndpoint, Server};
@@ -12,7 +13,7 @@ use tribune_types::coordinate::{Coordinate, DIMENSIONS, DatacenterMap, NodeCoord
 use tribune_types::requests::*;
 use tribune_types::{Error, Result};
 
-/// The newest coordinate of every node and segment that has not been written yet.
+/// The latest unwritten coordinate of each node and segment.
 #[derive(Default)]
 pub(crate) struct Pending {
     updates: Mutex<BTreeMap<(String, String), NodeCoordinate>>,
@@ -23,7 +24,8 @@ impl Pending {
         self.updates.lock().insert((update.node.clone(), update.segment.clone()), update);
     }
 
-    /// Takes up to `batches` lists of up to `size` updates; the rest is dropped, its number is returned.
+    /// Drains up to `batches` batches of up to `size` updates. Also returns how many excess updates
+    /// were dropped.
     fn take(&self, size: usize, batches: usize) -> (Vec<Vec<NodeCoordinate>>, usize) {
         let mut all: Vec<NodeCoordinate> = std::mem::take(&mut *self.updates.lock()).into_values().collect();
         let dropped = all.len().saturating_sub(size * batches);
@@ -50,7 +52,7 @@ impl Endpoint for CoordinateUpdate {
     }
 }
 
-/// Writes the collected updates once per period; runs while this server leads.
+/// Leader task: writes the pending updates once per period.
 pub(crate) async fn write_updates(server: Server) {
     let config = server.config();
     let mut ticks = tokio::time::interval(config.coordinate_update_period);

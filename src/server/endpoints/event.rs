@@ -1,4 +1,4 @@
-//! `Internal.EventFire`: a user event goes to everybody in the datacenter (`spec/semantics.md` 18.1).
+//! `Internal.EventFire`: broadcasts a user event to the datacenter (`spec/semantics.md` 18.1).
 
 use crate::{AnsweredBy, Endpoint, Server};
 use futures::future::BoxFuture;
@@ -8,10 +8,10 @@ use tribune_rpc::method::InternalEventFire;
 use tribune_types::cluster::{EventFireRequest, EventFireResponse};
 use tribune_types::{Error, Result, msgpack, validate};
 
-/// What gossip calls a user event of an agent.
+/// Prefix of the Serf event name for user events.
 const PREFIX: &str = "consul:event:";
 
-/// What the payload says of itself, as far as permissions are concerned.
+/// The part of the event payload that is needed for authorization: the event name.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Inside {
@@ -24,11 +24,11 @@ impl Endpoint for InternalEventFire {
     fn serve(server: &Server, args: EventFireRequest) -> BoxFuture<'_, Result<EventFireResponse>> {
         Box::pin(async move {
             server.resolve(&args.query.token).await?.check(Resource::Event, Access::Write, &args.name)?;
-            // agents go by the name inside, so it must be the one that was permitted
+            // Agents use the name in the payload, so it must match the name that was authorized.
             let inside = msgpack::from_slice::<Inside>(&args.payload.0).map(|inside| inside.n);
             if inside.as_ref().ok() != Some(&args.name) {
                 return Err(Error::bad_request(format!(
-                    "The payload is not that of an event with the name {:?}",
+                    "event payload does not match the event name {:?}",
                     args.name
                 )));
             }

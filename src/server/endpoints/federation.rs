@@ -1,4 +1,4 @@
-//! `FederationState.*`: where the datacenters have their mesh gateways (`spec/semantics.md` 23.5).
+//! `FederationState.*`: the mesh gateways of each datacenter (`spec/semantics.md` 23.5).
 
 use crate::endpoints::catalog::at;
 use crate::endpoints::health::may_see_instance;
@@ -15,7 +15,7 @@ use tribune_types::{Error, Result, Timestamp};
 impl Endpoint for FederationStateApply {
     const WITHOUT_ACL: bool = true;
 
-    /// All are written in the primary datacenter; the others have copies.
+    /// Writes go to the primary datacenter, and secondaries replicate them.
     fn for_primary(_server: &Server, _args: &FederationStateRequest) -> bool {
         true
     }
@@ -31,7 +31,7 @@ impl Endpoint for FederationStateApply {
             if state.updated_at.is_zero() {
                 state.updated_at = Timestamp::now();
             }
-            // the log keeps no secrets, and this is the original
+            // This is the original, not a replica. The token must not be written to the Raft log.
             state.primary_modify_index = 0;
             args.token.clear();
             Ok(server.apply(Command::FederationState(Box::new(args)), "").await? == Outcome::Bool(true))
@@ -63,7 +63,7 @@ impl ReadEndpoint for FederationStateList {
 }
 
 impl ReadEndpoint for FederationStateListMeshGateways {
-    /// For proxies: gateways that the caller may see.
+    /// Lists the mesh gateways that the caller may read. Used by proxies.
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<DatacenterIndexedCheckServiceNodes> {
         let (index, states) = cx.state.federation_states(cx.watch);
         let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);

@@ -27,7 +27,7 @@ const METRICS: ServiceMetrics = ServiceMetrics {
     ],
 };
 
-/// What is left of a list of checks for the caller: permissions first, or the expression could ask about hidden ones.
+/// Filters and sorts checks. ACLs apply first, or the filter expression could probe hidden checks.
 fn checks(
     cx: &mut ReadContext<'_>,
     index: Index,
@@ -89,7 +89,7 @@ impl ReadEndpoint for HealthServiceChecks {
     }
 }
 
-/// An instance is visible with its node and its service.
+/// Returns true if the caller may read the instance's node and service.
 pub(crate) fn may_see_instance(who: &Authorizer, row: &CheckServiceNode) -> bool {
     who.allows(Resource::Node, Access::Read, &row.node.node) && may_see_service(who, &row.service.service)
 }

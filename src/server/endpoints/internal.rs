@@ -1,4 +1,4 @@
-//! `Internal.*`: what the web UI reads (`spec/http-api.md` 3.15).
+//! `Internal.*`: queries for the web UI (`spec/http-api.md` 3.15).
 
 use crate::endpoints::catalog::{at, may_see_check};
 use crate::endpoints::health::may_see_instance;
@@ -104,7 +104,7 @@ impl ReadEndpoint for InternalCheckTimes {
         let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
         cx.permit(&mut rows, all, |who, check| may_see_check(who, check));
         rows.retain(|check| !check.since.is_zero());
-        // instances of the same node share its own checks
+        // Instances on the same node share the node's checks, so deduplicate.
         let times: BTreeMap<_, _> = rows.iter().map(|check| ((&check.node, &check.check_id), check.since)).collect();
         let time = |((node, check_id), since): ((&String, &String), _)| CheckTime {
             node: node.clone(),
@@ -128,7 +128,8 @@ impl ReadEndpoint for InternalServiceDump {
         cx.permit(&mut gateways, all, may_see_link);
         cx.filter::<CheckServiceNode, _>(&args.query.filter, &mut nodes)?;
         let mut index = index.max(changed);
-        // who asks for a kind wants to reach it, and who asks for all wants to see them
+        // A query by kind is for routing. Only a query for all kinds is for display and includes
+        // imported services.
         let peers = if kind.is_none() { cx.state.peerings(cx.watch).1 } else { Vec::new() };
         for peer in &peers {
             let of_one = ServiceDumpRequest { peer_name: peer.name.clone(), ..args.clone() };

@@ -1,4 +1,5 @@
-//! `Internal.KeyringOperation`: works on the gossip keys of all pools of all datacenters (`spec/gossip.md` 6.7).
+//! `Internal.KeyringOperation`: manages the gossip encryption keys of all pools in all datacenters
+//! (`spec/gossip.md` 6.7).
 
 use crate::{AnsweredBy, Endpoint, Server};
 use base64::Engine;
@@ -11,10 +12,10 @@ use tribune_rpc::method::InternalKeyringOperation;
 use tribune_types::cluster::{KeyringRequest, KeyringResponse, KeyringResponses};
 use tribune_types::{Error, Result};
 
-/// Most members that an answer may be relayed through.
+/// Maximum number of members that relay a response.
 const RELAY_MAX: u8 = 5;
 
-/// What is done to the keyrings.
+/// A keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Operation {
     List,
@@ -77,7 +78,8 @@ impl Endpoint for InternalKeyringOperation {
     }
 }
 
-/// Has another datacenter do the same in its LAN. One that cannot be reached is named with the reason.
+/// Forwards the operation to another datacenter's LAN pool. A failure is reported as that
+/// datacenter's response.
 async fn forward(server: &Server, args: &KeyringRequest, datacenter: String) -> Vec<KeyringResponse> {
     let request = KeyringRequest { datacenter: datacenter.clone(), forwarded: true, ..args.clone() };
     match server.ask_datacenter::<InternalKeyringOperation>(datacenter.clone(), &request).await {

@@ -14,22 +14,22 @@ use tribune_types::{DirEntry, Error, Index, KvOp, KvRequest, Result};
 
 static APPLY: Sample = Sample::new("kvs.apply");
 
-/// What comes in front of errors that applying gives (`spec/http-api.md` 1.3).
+/// Prefix for Raft apply errors (`spec/http-api.md` 1.3).
 pub(crate) const RAFT_APPLY: &str = "raft apply failed: ";
 
-/// What is decided about a key operation before it may enter the log.
+/// The result of checking a KV operation before it is proposed to Raft.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Precheck {
-    /// Go on.
+    /// The operation may proceed.
     Pass,
-    /// The key refuses acquisition for a while (`spec/semantics.md` 6.4).
+    /// The key cannot be locked until its lock delay ends (`spec/semantics.md` 6.4).
     LockDelay,
 }
 
 /// Checks key, permission and, for locks, the lock delay.
 ///
 /// # Errors
-/// `Must provide key`, `Permission denied...`.
+/// Returns an error if the key is missing or permission is denied.
 pub(crate) fn precheck(server: &Server, authorizer: &Authorizer, op: KvOp, entry: &DirEntry) -> Result<Precheck> {
     if entry.key.is_empty() && op != KvOp::DeleteTree {
         return Err(Error::new("Must provide key"));
@@ -88,7 +88,7 @@ impl ReadEndpoint for KvsGet {
     }
 }
 
-/// Listing keys may need a permission of its own.
+/// Checks the `list` permission if `enable_key_list_policy` is set.
 fn check_list(cx: &ReadContext<'_>, prefix: &str) -> Result<()> {
     match cx.server.acl().key_list {
         true => cx.authorizer.check(Resource::Key, Access::List, prefix),
@@ -96,14 +96,14 @@ fn check_list(cx: &ReadContext<'_>, prefix: &str) -> Result<()> {
     }
 }
 
-/// The index of a list for who may see `all` of it. For others it is that of all keys: the own one of a prefix would tell
-/// whether there are keys below it.
+/// Returns `index` if the caller may read `all` keys under the prefix, and the index of the whole
+/// KV store otherwise. The prefix's own index would reveal whether it has keys.
 fn list_index(cx: &mut ReadContext<'_>, all: bool, index: Index) -> Index {
     if all { index } else { cx.state.keys_index(cx.watch) }
 }
 
 impl ReadEndpoint for KvsList {
-    /// Recursions are asked for once, and what they return is the client's data, not ours to keep twice.
+    /// Recursive reads are rarely repeated, and caching large ones would duplicate the stored data.
     const KEPT_BYTES: usize = 64 << 10;
 
     fn read(cx: &mut ReadContext<'_>, args: &KeyRequest) -> Result<IndexedDirEntries> {
@@ -143,7 +143,7 @@ impl ReadEndpoint for KvsDescribe {
     }
 }
 
-/// The names under a prefix that the caller may see and that are `wanted`.
+/// Lists the keys under a prefix that the caller may read and that `matches` accepts.
 fn names(
     cx: &mut ReadContext<'_>,
     prefix: &str,
@@ -151,7 +151,7 @@ fn names(
     mut wanted: impl FnMut(&str) -> bool,
 ) -> Result<IndexedKeyList> {
     check_list(cx, prefix)?;
-    // Permission is asked first, and for the keys themselves: a name that was cut is none.
+    // ACLs are checked first, and against full keys rather than names cut at the separator.
     let who = cx.authorizer;
     let all = who.allows_below(Resource::Key, Access::Read, prefix);
     let is_shown = |key: &str| who.allows(Resource::Key, Access::Read, key) && wanted(key);
@@ -164,7 +164,7 @@ fn names(
     Ok(IndexedKeyList { keys, meta: at(index) })
 }
 
-/// Keys after which a search ends.
+/// Maximum number of keys that a search returns.
 const SEARCH_RESULTS: usize = 1000;
 
 impl ReadEndpoint for KvsSearchKeys {

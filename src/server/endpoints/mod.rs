@@ -1,4 +1,4 @@
-//! The methods that a server answers, one file for each group of the table in [`tribune_rpc::method`].
+//! RPC handlers, with one module for each group of methods in [`tribune_rpc::method`].
 
 pub mod catalog;
 pub mod coordinate;

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use tribune_state::Snapshot;
 use tribune_types::QuerySource;
 
-/// The request asks for sorting. Coordinates change all the time and wake nobody, so such answers are not shared.
+/// Returns true if the request sorts by distance. Such results are not shared, because coordinates
+/// change constantly without triggering watches.
 pub(crate) fn sort_key_near(source: &QuerySource) -> bool {
     !source.node.is_empty()
 }
@@ -21,7 +22,7 @@ pub(crate) fn sort_by_distance<T>(
     sort_nodes(cx.server, cx.state, source, rows, node);
 }
 
-/// The same outside of a read.
+/// Like [`sort_by_distance`], for callers without a [`ReadContext`].
 pub(crate) fn sort_nodes<T>(
     server: &Server,
     state: &Snapshot,
@@ -47,7 +48,7 @@ pub(crate) fn sort_nodes<T>(
     permute(rows, &keyed);
 }
 
-/// Puts row `order[i].1` at place `i`.
+/// Moves row `order[i].1` to position `i`.
 fn permute<T>(rows: &mut [T], order: &[(f64, usize)]) {
     let mut place: Vec<usize> = vec![0; rows.len()];
     for (to, (_, from)) in order.iter().enumerate() {

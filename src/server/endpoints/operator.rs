@@ -19,11 +19,11 @@ use tribune_types::operator::{
 use tribune_types::requests::*;
 use tribune_types::{Error, QueryOptions, Result};
 
-/// The raft protocol that servers speak, as text.
+/// The Raft protocol version that servers report.
 const RAFT_PROTOCOL: &str = "3";
 
 impl Server {
-    /// Checks the permission to read what operators see.
+    /// Checks that the token has this `operator` permission.
     async fn permit_operator(&self, token: &str, access: Access) -> Result<()> {
         self.resolve(token).await?.check(Resource::Operator, access, "")
     }
@@ -68,7 +68,8 @@ impl Endpoint for OperatorRaftRemovePeerByAddress {
     }
 }
 
-/// Removes a server by its id or its address, the one in use or the one in the log.
+/// Removes a Raft peer by ID or by address, either its current one or the one in the Raft
+/// configuration.
 async fn remove_peer(server: &Server, args: RaftRemovePeerRequest) -> Result<()> {
     server.permit_operator(args.token(), Access::Write).await?;
     let by_id = !args.id.is_empty();
@@ -97,12 +98,13 @@ impl Endpoint for OperatorRaftTransferLeader {
     }
 }
 
-/// A server that has not answered its leader for this long cannot take over.
+/// A server that has not responded to the leader for this long is not a transfer target.
 const CONTACT: Duration = Duration::from_secs(1);
 
 impl Server {
-    /// Hands the leadership over to the given server, or to the one that is furthest of those that answer. A leader that has
-    /// begun to hand over to a dead server leads no more, so that is not even tried.
+    /// Transfers leadership to the given server, or to the responsive voter with the longest log.
+    /// Unresponsive servers are rejected up front, because a leader stops leading once a transfer
+    /// starts.
     pub(crate) async fn transfer_leader(&self, id: Option<&str>) -> Result<()> {
         let raft = self.raft();
         if !raft.is_leader() {
@@ -113,7 +115,7 @@ impl Server {
         if let Some(id) = id {
             let known = raft.configuration().1.iter().any(|peer| peer.id == id && peer.voter);
             if known && id != self.config().node_id && !answers(id) {
-                return Err(Error::new(format!("server {id} does not answer and cannot take over")));
+                return Err(Error::new(format!("server {id} is not responding and cannot take over")));
             }
             return raft.transfer_leader(Some(id)).await;
         }

@@ -1,4 +1,4 @@
-//! The overview of a datacenter (`tribune_types::overview`), from the rows that the caller may see.
+//! Builds the health overview of a datacenter (`tribune_types::overview`) from ACL-filtered rows.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -8,19 +8,19 @@ use tribune_types::overview::*;
 use tribune_types::requests::NodeInfo;
 use tribune_types::{CheckStatus, HealthCheck, NodeService, Timestamp};
 
-/// Most problems that are listed.
+/// Maximum number of problems listed.
 const PROBLEMS: usize = 200;
-/// Most places of a problem that are listed.
+/// Maximum number of occurrences listed per problem.
 const PLACES: usize = 10;
-/// Most services of a problem that are listed.
+/// Maximum number of affected services listed per problem.
 const AFFECTED: usize = 50;
-/// Longest line of an output, bytes.
+/// Maximum length of the summary line of a check's output.
 const LINE_BYTES: usize = 300;
-/// Beginning of an output in which that line is looked for, bytes.
+/// How much of the output is searched for that line.
 const READ_BYTES: usize = 4096;
-/// Most tags of a service, and most values of one key of its metadata.
+/// Maximum number of tags per service, and of values per metadata key.
 const VALUES: usize = 50;
-/// Most reasons of a service for maintenance.
+/// Maximum number of maintenance reasons per service.
 const REASONS: usize = 3;
 
 /// State of a node, an instance or a service.
@@ -33,7 +33,7 @@ enum State {
     Critical,
 }
 
-/// A state, and since when.
+/// A state with the time at which it began.
 #[derive(Clone, Copy, Debug, Default)]
 struct Standing {
     state: State,
@@ -41,7 +41,8 @@ struct Standing {
 }
 
 impl Standing {
-    /// The state that a check stands for. Texts that are no state keep nobody from using a service.
+    /// Returns the state of a check. An unknown status counts as a warning, because it does not
+    /// exclude an instance.
     fn of(check: &HealthCheck) -> Standing {
         let state = match check.known_status() {
             _ if check.is_maintenance() => State::Maintenance,
@@ -52,7 +53,8 @@ impl Standing {
         Standing { state, since: check.since }
     }
 
-    /// That of one thing for which both hold. Maintenance explains the rest: somebody is at work there.
+    /// Combines two states that apply to the same node or instance. Maintenance wins, because it
+    /// explains other failures.
     fn and(self, other: Standing) -> Standing {
         match (self.state, other.state) {
             (State::Maintenance, State::Maintenance) => self.worse(other),
@@ -62,7 +64,8 @@ impl Standing {
         }
     }
 
-    /// The worse of two. All is well since the last recovery, and something is wrong since the first failure.
+    /// Returns the worse state. For equal states, passing dates from the last recovery and the
+    /// others from the first failure.
     fn worse(self, other: Standing) -> Standing {
         if self.state != other.state {
             return if self.state > other.state { self } else { other };
@@ -83,12 +86,12 @@ fn count(counts: &mut StateCounts, state: State) {
     } += 1;
 }
 
-/// Who asks for the service gets no answer.
+/// Returns true if service discovery would return no instances.
 fn is_down(counts: &StateCounts) -> bool {
     counts.passing + counts.warning == 0
 }
 
-/// A service while its instances are counted.
+/// Accumulates the instances of one service.
 #[derive(Default)]
 struct Tally<'a> {
     shown: ServiceHealth,
@@ -137,7 +140,7 @@ impl<'a> Tally<'a> {
     }
 }
 
-/// How much is left of a service, for the order of the list.
+/// Returns the sort rank of a service, with the least healthy first.
 fn rank(counts: &StateCounts) -> u8 {
     match counts {
         counts if counts.critical > 0 && is_down(counts) => 0,
@@ -148,7 +151,8 @@ fn rank(counts: &StateCounts) -> u8 {
     }
 }
 
-/// A problem while its places are found; services are numbers in the list of all.
+/// Accumulates the occurrences of one problem. Services are indexes into
+/// `OverviewBuilder::services`.
 #[derive(Default)]
 struct Trouble<'a> {
     places: Vec<(&'a HealthCheck, &'a str)>,
@@ -188,14 +192,14 @@ impl Trouble<'_> {
     }
 }
 
-/// The first line with a letter or a figure, cut.
+/// Returns the first line that contains a letter or digit, truncated.
 fn line(text: &str) -> String {
     let says = |line: &&str| line.contains(char::is_alphanumeric);
     let text = uncoloured(cut(text, READ_BYTES));
     cut(text.lines().find(says).unwrap_or_default().trim(), LINE_BYTES).to_owned()
 }
 
-/// A text without what makes terminals colour it.
+/// Removes ANSI escape sequences.
 fn uncoloured(text: &str) -> String {
     let words = |part| {
         let codes = str::strip_prefix(part, '[')?;
@@ -206,20 +210,20 @@ fn uncoloured(text: &str) -> String {
     first.into_iter().chain(parts.map(|part| words(part).unwrap_or(part))).collect()
 }
 
-/// As many whole letters as there is room for.
+/// Truncates to at most `bytes` at a character boundary.
 fn cut(text: &str, bytes: usize) -> &str {
     let mut ends = (0..=bytes.min(text.len())).rev();
     ends.find_map(|end| text.split_at_checked(end)).map_or("", |(start, _)| start)
 }
 
-/// What was found so far.
+/// Accumulates nodes, services and problems for the overview.
 #[derive(Default)]
 struct Census<'a> {
     nodes: StateCounts,
     services: Vec<Tally<'a>>,
-    /// Numbers in `services`.
+    /// Indexes into `services`.
     by_name: HashMap<Cow<'a, str>, usize>,
-    /// By state, name of the check, and service.
+    /// Keyed by state, check name and service.
     troubles: HashMap<(State, &'a str, Cow<'a, str>), Trouble<'a>>,
 }
 
@@ -283,7 +287,7 @@ impl<'a> Census<'a> {
     }
 }
 
-/// Folds nodes with everything on them into an overview.
+/// Builds the overview from a node dump.
 pub fn overview(dump: &[NodeInfo]) -> Overview {
     let mut found = Census::default();
     dump.iter().for_each(|info| found.add(info));
@@ -369,7 +373,7 @@ mod tests {
         ]));
         let [web, api] = &found.problems[..] else { panic!("{found:?}") };
         assert_eq!((web.count, web.since, web.places[0].node.as_str()), (2, at(3), "b"));
-        assert_eq!((api.status.as_str(), api.since), ("warning", at(0)), "what is no state keeps nobody from using it");
+        assert_eq!((api.status.as_str(), api.since), ("warning", at(0)), "an unknown status counts as a warning");
     }
 
     #[test]

@@ -1,21 +1,22 @@
-//! Whose rows a write to the catalog changes (`spec/semantics.md` 5, 8).
+//! ACL checks for catalog writes (`spec/semantics.md` 5, 8).
 //!
-//! A request names what it writes, but a row is found by its id: what stands there may belong to somebody else. So permission is
-//! asked for both, and what is stored is looked up by the keys by which the write will find it.
+//! A request names what it writes, but rows are keyed by ID, so the write may overwrite a row of
+//! another node or service. Permission is therefore required for both the requested and the stored
+//! name, and the stored row is looked up by the same keys that the write uses.
 
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_state::Snapshot;
 use tribune_types::same::same_check;
 use tribune_types::{Error, HealthCheck, NodeService, Result};
 
-/// A writer, and what is stored.
+/// Authorizes a caller's catalog writes against the stored rows.
 pub(crate) struct Owners<'a> {
     pub(crate) state: &'a Snapshot,
     pub(crate) who: &'a Authorizer,
 }
 
 impl Owners<'_> {
-    /// Write permission on the name of something that is stored. The refusal does not tell that name.
+    /// Requires write permission on a stored name. The error does not reveal that name.
     pub(crate) fn stored(&self, resource: Resource, name: &str) -> Result<()> {
         match self.who.allows(resource, Access::Write, name) {
             true => Ok(()),
@@ -23,15 +24,15 @@ impl Owners<'_> {
         }
     }
 
-    /// A node is written by who may write its name, and that of the node which has its id now: that one goes, with everything
-    /// on it.
+    /// Requires `node:write` on `name` and on the node that currently has `id`, which the write
+    /// would remove with all of its services and checks.
     pub(crate) fn node(&self, name: &str, id: &str) -> Result<()> {
         self.who.check(Resource::Node, Access::Write, name)?;
         self.state.node_with_id(id).map_or(Ok(()), |holder| self.stored(Resource::Node, &holder.node))
     }
 
-    /// An instance is written by who may write its service, that of the instance in its place, and for a proxy the service that
-    /// it stands in for.
+    /// Requires `service:write` on the service, on the service of the instance being replaced and,
+    /// for a proxy, on its destination.
     pub(crate) fn service(&self, node: &str, service: &NodeService) -> Result<()> {
         self.who.check(Resource::Service, Access::Write, &service.service)?;
         if service.kind == "connect-proxy" {
@@ -60,8 +61,8 @@ impl Owners<'_> {
             })
     }
 
-    /// The check in the place of a new one, or one to be removed, belongs to its service, else to its node. Who may write the
-    /// node may remove everything on it.
+    /// Authorizes replacing or removing a stored check. `node:write` always suffices;
+    /// `service:write` suffices for a check of that service.
     pub(crate) fn check(&self, node: &str, id: &str) -> Result<()> {
         let Some(stored) = self.state.check(node, id) else { return Ok(()) };
         match stored.service_id.as_str() {

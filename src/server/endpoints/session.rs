@@ -17,10 +17,10 @@ use tribune_types::{Error, GoDuration, Result, Session, SessionRequest};
 static APPLY: Sample = Sample::new("session.apply");
 static RENEW: Sample = Sample::new("session.renew");
 
-/// What comes in front of errors that applying gives (`spec/http-api.md` 1.3).
+/// Prefix for Raft apply errors (`spec/http-api.md` 1.3).
 const APPLY_FAILED: &str = "apply failed: ";
 
-/// Longest time to live.
+/// Maximum session TTL.
 const TTL_MAX: GoDuration = GoDuration::secs(24 * 3600);
 
 impl Endpoint for SessionApply {
@@ -65,7 +65,8 @@ impl Endpoint for SessionApply {
     }
 }
 
-/// An id that no session has: the state machine must not roll dice.
+/// Generates an unused session ID. This happens before the Raft apply because the FSM must be
+/// deterministic.
 fn fresh_id(server: &Server) -> String {
     let state = server.store().snapshot();
     loop {
@@ -157,7 +158,7 @@ mod tests {
 
     #[test]
     fn times_to_live_are_refused_in_the_words_of_the_reference() {
-        let text = |ttl: &str| check_ttl(ttl, Duration::from_secs(10)).expect_err("refused").text;
+        let text = |ttl: &str| check_ttl(ttl, Duration::from_secs(10)).expect_err("rejected").text;
         assert_eq!(text("x"), "Session TTL 'x' invalid: time: invalid duration \"x\"");
         assert_eq!(text("1s"), "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]");
         assert_eq!(text("25h"), "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]");

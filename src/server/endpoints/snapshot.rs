@@ -1,5 +1,5 @@
-//! Saving and restoring the whole state as an archive (`spec/http-api.md` 3.13, `spec/rpc.md` 11). Archives are streamed,
-//! from and to other servers too.
+//! Snapshot save and restore (`spec/http-api.md` 3.13, `spec/rpc.md` 11). Archives are streamed,
+//! including when the request is forwarded.
 
 use crate::Server;
 use crate::endpoint::AnsweredBy;
@@ -11,11 +11,12 @@ use tribune_rpc::{Archive, SnapshotOp, SnapshotReply, SnapshotRequest};
 use tribune_types::{Error, QueryMeta, QueryOptions, Result};
 
 impl Server {
-    /// Serves a snapshot request wherever it is to be answered. For a restore `archive` is the archive; a save does not read
-    /// it and answers with one.
+    /// Handles or forwards a snapshot request. A restore reads `archive`; a save ignores it and
+    /// returns an archive.
     ///
     /// # Errors
-    /// `No path to datacenter`, `No cluster leader`, `Permission denied`, or what is wrong with the archive.
+    /// Returns an error if the datacenter is unreachable, there is no leader, permission is denied
+    /// or the archive is invalid.
     pub fn snapshot(&self, request: SnapshotRequest, archive: Archive) -> BoxFuture<'_, Result<SnapshotReply>> {
         Box::pin(async move {
             match request.op {
@@ -41,7 +42,7 @@ impl Server {
         })
     }
 
-    /// Who answers; waits for a leader as long as any request does.
+    /// Selects the server that handles the request, waiting for a leader like any other RPC.
     async fn snapshot_target(&self, request: &SnapshotRequest) -> Result<Target> {
         let options = QueryOptions { allow_stale: request.allow_stale, ..QueryOptions::default() };
         let query = (request.op == SnapshotOp::Save).then_some(&options);

@@ -1,4 +1,4 @@
-//! `Status.*`: what this server knows of the cluster, leader or not.
+//! `Status.*`: this server's view of the Raft cluster. Requests are not forwarded to the leader.
 
 use crate::{AnsweredBy, Endpoint, Server};
 use futures::future::BoxFuture;
@@ -47,12 +47,13 @@ impl Endpoint for StatusRaftStats {
 }
 
 impl Server {
-    /// Address of a server of the raft configuration: where gossip sees it, else where the log last knew it.
+    /// Returns a Raft peer's address from gossip, falling back to the one in the Raft
+    /// configuration.
     pub(crate) fn address_of(&self, peer: &Peer) -> String {
         self.inner.directory.address(&peer.id).map_or_else(|| peer.address.clone(), |address| address.to_string())
     }
 
-    /// `ip:port` of the leader; empty while none is known.
+    /// Returns the leader's `ip:port`, or an empty string if no leader is known.
     pub fn leader_address(&self) -> String {
         self.raft().leader().map(|leader| self.address_of(&leader)).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! `Txn.*`: several operations or none (`spec/semantics.md` 8).
+//! `Txn.*`: atomic transactions (`spec/semantics.md` 8).
 
 use crate::endpoints::kvs::{Precheck, RAFT_APPLY, precheck as precheck_kv};
 use crate::endpoints::owners::Owners;
@@ -120,7 +120,7 @@ fn returns_rows(op: &TxnOp) -> bool {
 /// Runs a transaction on a snapshot, without changing the state, and returns what the caller may see of it.
 ///
 /// # Errors
-/// 413 if the results repeat more than [`MAX_REPEATED_BYTES`].
+/// Returns an error with status 413 if the results repeat more than [`MAX_REPEATED_BYTES`].
 fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> TxnResponse) -> Result<TxnResponse> {
     let mut response = fail_hidden(owners, ops).unwrap_or_else(|| run(owners.state, ops));
     permit(owners.who, &mut response.results);
@@ -144,7 +144,8 @@ fn evaluate(owners: &Owners<'_>, ops: &[TxnOp], run: fn(&Snapshot, &[TxnOp]) -> 
     Ok(response)
 }
 
-/// Everything that can be refused before the log: all refusals, each with the position of its operation.
+/// Validates and authorizes the operations before the Raft apply. Returns every error with its
+/// operation index.
 fn precheck(server: &Server, owners: &Owners<'_>, ops: &mut [TxnOp]) -> Vec<TxnError> {
     let refusal = |(op_index, op)| {
         let error = precheck_op(server, owners, op).err()?;
@@ -182,7 +183,7 @@ fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<(
         validate::fill_check(&mut op.check, &node);
         precheck_check(owners, &op.check)?;
     }
-    // ending a session frees its locks
+    // Deleting a session releases its locks, so it needs write permission.
     if let Some(op) = &op.session
         && let (_, Some(session)) = owners.state.session(&mut WatchSet::none(), &op.session.id)
     {
@@ -191,8 +192,9 @@ fn precheck_op(server: &Server, owners: &Owners<'_>, op: &mut TxnOp) -> Result<(
     Ok(())
 }
 
-/// A check belongs to the service of its instance, else to its node. An instance that is not stored is made by the same
-/// transaction, if at all, and there its name has been permitted.
+/// Authorizes a check write against the service of its instance, or else against its node. An
+/// instance that is not stored can only be created by this transaction, where its name is
+/// authorized separately.
 fn precheck_check(owners: &Owners<'_>, check: &HealthCheck) -> Result<()> {
     if check.service_id.is_empty() {
         owners.who.check(Resource::Node, Access::Write, &check.node)?;
@@ -204,7 +206,8 @@ fn precheck_check(owners: &Owners<'_>, check: &HealthCheck) -> Result<()> {
     owners.check(&check.node, &check.check_id)
 }
 
-/// The failure of a transaction that gets rows which the caller may not see: the one that it would have if there were none.
+/// Fails a transaction that reads rows hidden by ACLs, with the same errors as if those rows did
+/// not exist.
 fn fail_hidden(owners: &Owners<'_>, ops: &[TxnOp]) -> Option<TxnResponse> {
     let is_hidden = |op: &TxnOp| stored(owners.state, op).is_some_and(|row| !may_see(owners.who, &row));
     let hidden = ops.iter().enumerate().filter(|(_, op)| is_hidden(op));
@@ -218,7 +221,7 @@ fn fail_hidden(owners: &Owners<'_>, ops: &[TxnOp]) -> Option<TxnResponse> {
     Some(TxnResponse { results: None, errors: Some(errors) })
 }
 
-/// The row that an operation gets.
+/// Returns the row that a `get` operation reads.
 fn stored(state: &Snapshot, op: &TxnOp) -> Option<TxnResult> {
     let mut row = TxnResult::default();
     match op {
@@ -240,7 +243,7 @@ fn stored(state: &Snapshot, op: &TxnOp) -> Option<TxnResult> {
     Some(row)
 }
 
-/// The caller may see whatever an operation could find.
+/// Returns true if the caller may read everything that the operation could return.
 fn sees_all(who: &Authorizer, op: &TxnOp) -> bool {
     let all = |resource| who.allows_all(resource, Access::Read);
     match op {

@@ -1,5 +1,5 @@
-//! `Catalog.VirtualIPForService` and `Internal.AssignManualServiceVIPs`: virtual addresses of mesh services
-//! (`spec/mesh.md` 15.1).
+//! `Catalog.VirtualIPForService` and `Internal.AssignManualServiceVIPs`: virtual IPs of mesh
+//! services (`spec/mesh.md` 15.1).
 
 use crate::peering::abroad;
 use crate::{Endpoint, Server};
@@ -13,7 +13,7 @@ use tribune_types::requests::ServiceRequest;
 use tribune_types::virtual_ip::{ManualVipsRequest, ManualVipsResponse, PeeredServiceName, ServiceVirtualIp};
 use tribune_types::{Error, Result};
 
-/// Most addresses that users may give one service.
+/// Maximum number of manual virtual IPs per service.
 const MOST_MANUAL: usize = 8;
 
 impl Endpoint for CatalogVirtualIpForService {
@@ -46,7 +46,7 @@ impl Endpoint for InternalAssignManualVips {
             let wanted = ServiceVirtualIp { service, manual_ips, ..ServiceVirtualIp::default() };
             match server.apply(Command::ManualVirtualIps(wanted), "").await? {
                 Outcome::ManualIps(response) => Ok(response),
-                other => Err(Error::new(format!("unexpected answer to virtual addresses: {other:?}"))),
+                other => Err(Error::new(format!("unexpected response to a virtual IP assignment: {other:?}"))),
             }
         })
     }

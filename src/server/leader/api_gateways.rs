@@ -1,5 +1,5 @@
-//! Routes of API gateways: after each change of an entry that has to do with them the leader of the primary datacenter binds them
-//! anew (`spec/mesh.md` 2.11).
+//! API gateway controller. The primary datacenter's leader rebinds routes whenever a related config
+//! entry changes (`spec/mesh.md` 2.11).
 
 use super::pace::{Backoff, Pace};
 use crate::Server;
@@ -10,10 +10,10 @@ use tribune_mesh::wire::ConfigEntryRequest;
 use tribune_state::Command;
 use tribune_types::Timestamp;
 
-/// Entries a second that are written, and how many at once.
+/// Rate limit for config entry writes: interval and burst.
 const WRITE: (Duration, u32) = (Duration::from_millis(20), 100);
 
-/// Keeps routes bound; runs while this server leads.
+/// Leader task: keeps routes bound to their gateways.
 pub(super) async fn run(server: Server) {
     if !server.acl().is_primary() {
         return std::future::pending().await;
@@ -29,7 +29,7 @@ pub(super) async fn run(server: Server) {
         let mut written = Ok(());
         for (op, entry) in changes {
             pace.wait(1).await;
-            // one that somebody has changed meanwhile is left to the next round
+            // An entry that was modified concurrently is handled in the next round.
             let command = Command::ConfigEntry(Box::new(ConfigEntryRequest::new(op, entry)));
             written = server.apply(command, "").await.map(drop);
             if written.is_err() {
@@ -42,7 +42,7 @@ pub(super) async fn run(server: Server) {
                 tracing::warn!(
                     target: "agent.server.api_gateway",
                     error = %error.text,
-                    "routes of API gateways could not be bound (will retry if still leader)",
+                    "failed to bind API gateway routes (will retry if still leader)",
                 );
                 failures.wait().await;
             }

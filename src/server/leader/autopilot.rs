@@ -1,4 +1,5 @@
-//! Autopilot (`spec/semantics.md` 14): its stored settings, promotion of new servers, and when dead ones are looked for.
+//! Autopilot (`spec/semantics.md` 14): initializes its configuration, promotes new servers and
+//! schedules dead server cleanup.
 
 use super::dead::{self, Missing};
 use super::{health, reconcile};
@@ -11,7 +12,7 @@ use tribune_types::operator::{AutopilotConfig, ClusterHealth};
 use tribune_types::overview::ServerSummary;
 use tribune_types::requests::AutopilotSetRequest;
 
-/// Stores the settings when there are none, watches the servers' health and acts on it; runs while this server leads.
+/// Leader task: monitors server health, promotes healthy servers and removes dead ones.
 pub(super) async fn run(server: Server) {
     let started = Instant::now();
     let mut ticks = interval(server.config().server_health_interval);
@@ -45,7 +46,7 @@ pub(super) async fn run(server: Server) {
     }
 }
 
-/// Has all servers know how they are when that has changed: overviews wait for it.
+/// Replicates the server health summary if it has changed, which wakes blocking overview queries.
 async fn tell(server: &Server, voter_target: u64) {
     let summary = ServerSummary { voter_target, ..server.inner.health.summary(server) };
     let (modify_index, told) = server.store().snapshot().servers(&mut WatchSet::none());
@@ -53,7 +54,7 @@ async fn tell(server: &Server, voter_target: u64) {
         return;
     }
     if let Err(error) = server.apply(Command::Servers(summary), "").await {
-        tracing::warn!(target: "agent.server.autopilot", error = %error.text, "failed to tell how the servers are");
+        tracing::warn!(target: "agent.server.autopilot", error = %error.text, "failed to replicate the server health summary");
     }
 }
 
@@ -79,8 +80,9 @@ fn track_learners(healthy_since: &mut BTreeMap<String, Instant>, health: &Cluste
     *healthy_since = learners.map(|learner| (learner.id.clone(), since(&learner.id))).collect();
 }
 
-/// Lets servers vote that have been healthy for long enough. Right after an election nobody has been watched for so long,
-/// and health alone decides. True when there is a new voter.
+/// Promotes servers that have been healthy for the stabilization time. Right after an election no
+/// server has been observed for that long, so health alone decides. Returns true if a server was
+/// promoted.
 async fn promote(
     server: &Server,
     settings: &AutopilotConfig,

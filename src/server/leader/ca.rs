@@ -1,4 +1,4 @@
-//! The certificate authority: made by the first leader, given another root in time, and cleared of roots whose time is over
+//! CA leader task: initializes the CA, rotates its root before expiry and prunes old roots
 //! (`spec/mesh.md` 4.2).
 
 use super::rollback::{self, Replicated};
@@ -6,13 +6,13 @@ use crate::{Server, ca};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Time between looks at the lives of roots.
+/// Interval between root expiry checks.
 const LOOK: Duration = Duration::from_secs(3600);
 
-/// Pauses after failures, the last of them again and again.
+/// Backoff schedule. The last delay repeats.
 const RETRY: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(30)];
 
-/// Pauses after failures that follow each other.
+/// Counts consecutive failures to select a delay from `RETRY_DELAYS`.
 struct Pauses(usize);
 
 impl Pauses {
@@ -22,7 +22,7 @@ impl Pauses {
     }
 }
 
-/// Keeps the authority as it should be; runs while this server leads.
+/// Leader task: maintains the CA and warns about expiry.
 pub(super) async fn run(server: Server) {
     if server.config().connect.is_none() {
         return std::future::pending().await;

@@ -1,5 +1,5 @@
-//! Config entries: those of the configuration, which the leader of the primary datacenter creates, and copies of what is
-//! there in the others (`spec/mesh.md` 1).
+//! Bootstraps the configured config entries in the primary datacenter, and replicates config
+//! entries to secondaries (`spec/mesh.md` 1).
 
 use super::copies::Copies;
 use super::pace::Pace;
@@ -19,8 +19,8 @@ use tribune_types::{Error, Index, QueryOptions, Result};
 static STATUS: Gauge = Gauge::new("leader.replication.config-entries.status");
 static INDEX: Gauge = Gauge::new("leader.replication.config-entries.index");
 
-/// Stores the entries of the configuration that are not there. One that does not fit to what is there is left out: it must
-/// not keep the cluster without a leader.
+/// Creates the missing entries of `config_entries.bootstrap`. An entry that conflicts with the
+/// stored ones is skipped, because it must not keep the cluster from having a leader.
 pub(super) async fn bootstrap(server: &Server) {
     if !server.acl().is_primary() {
         return;
@@ -43,7 +43,7 @@ pub(super) async fn bootstrap(server: &Server) {
     }
 }
 
-/// Copies the entries of the primary datacenter; runs in the others.
+/// Replicates config entries from the primary datacenter.
 pub(super) const COPIES: Copies = Copies {
     kind: Replicated::ConfigEntries,
     status: &STATUS,
@@ -59,7 +59,7 @@ pub(super) async fn list(server: &Server, query: QueryOptions) -> Result<<Config
     server.ask_primary::<ConfigEntryListAll>(ConfigEntryListAllRequest { datacenter, kinds, query }).await
 }
 
-/// One comparison with the primary; the index that the copies are good for.
+/// Runs one replication round and returns the replicated index.
 async fn round(server: &Server, last: Index, apply: &mut Pace) -> Result<Index> {
     let token = server.acl().tokens.replication();
     let theirs = list(server, QueryOptions { token, min_query_index: last, ..QueryOptions::default() }).await?;
@@ -84,13 +84,13 @@ fn loses_data(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>], highest: I
         })
 }
 
-/// Entries by kind and name, without those that every datacenter has for itself.
+/// Indexes entries by kind and name, without the kinds that are local to each datacenter.
 fn by_name(entries: &[Arc<ConfigEntry>]) -> BTreeMap<(Kind, String), &Arc<ConfigEntry>> {
     let shared = entries.iter().filter(|entry| entry.kind() != Kind::ExportedServices);
     shared.map(|entry| ((entry.kind(), entry.name().to_lowercase()), entry)).collect()
 }
 
-/// What makes the copies like the originals.
+/// Returns the writes that bring the local entries in line with the primary's.
 fn difference(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>]) -> Vec<ConfigEntryRequest> {
     let (ours, theirs) = (by_name(ours), by_name(theirs));
     let gone = ours.iter().filter(|(name, _)| !theirs.contains_key(*name));
@@ -102,7 +102,7 @@ fn difference(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>]) -> Vec<Con
         if copy.is_some_and(|copy| copy.is_same(&entry)) {
             return None;
         }
-        // what the leader of the primary datacenter says of an entry belongs to it
+        // The status computed by the primary's leader is replicated with the entry.
         let op = if entry.status().is_some() { ConfigEntryOp::UpsertWithStatusCas } else { ConfigEntryOp::Upsert };
         entry.set_indexes(0, copy.map_or(0, ConfigEntry::modify_index));
         Some(ConfigEntryRequest::new(op, entry))
@@ -110,7 +110,8 @@ fn difference(ours: &[Arc<ConfigEntry>], theirs: &[Arc<ConfigEntry>]) -> Vec<Con
     gone.chain(changed).collect()
 }
 
-/// Makes changes. Each step must fit to what is there, so that one may have to wait for another.
+/// Applies the changes. One may depend on another, so rejected changes are retried as long as any
+/// succeeds.
 async fn make(server: &Server, mut changes: Vec<ConfigEntryRequest>, apply: &mut Pace) -> Result<()> {
     while !changes.is_empty() {
         let (before, mut refused, mut why) = (changes.len(), Vec::new(), None);

@@ -1,5 +1,5 @@
-//! Copies of what the primary datacenter has (`spec/semantics.md` 23.4): a round asks it, and waits there until something has
-//! changed.
+//! The replication loop of secondary datacenters (`spec/semantics.md` 23.4). Each round runs a
+//! blocking query against the primary and applies the differences.
 
 use super::pace::{Backoff, NO_TOKEN, Pace};
 use super::rollback::{self, Replicated};
@@ -11,30 +11,30 @@ use tribune_acl::Base;
 use tribune_telemetry::metrics::Gauge;
 use tribune_types::{Index, Result};
 
-/// Rounds a second, and how many may follow each other at once.
+/// Rate limit for replication rounds: interval and burst.
 const ROUND: (Duration, u32) = (Duration::from_secs(1), 5);
-/// Rows a second that are stored or removed, and how many at once.
+/// Rate limit for Raft applies: interval and burst.
 const APPLY: (Duration, u32) = (Duration::from_millis(10), 100);
 
-/// One comparison with the primary, which has changed since that index; the index that the copies are good for.
+/// Runs one round, blocking until the primary passes the given index. Returns the replicated index.
 type Round = for<'a> fn(&'a Server, Index, &'a mut Pace) -> BoxFuture<'a, Result<Index>>;
 
-/// What is copied.
+/// Replicates one kind of data from the primary datacenter.
 pub(super) struct Copies {
     /// The kind of data.
     pub kind: Replicated,
-    /// Whether it goes well.
+    /// Gauge that is 1 if the last round succeeded, and 0 otherwise.
     pub status: &'static Gauge,
-    /// How far it is.
+    /// Gauge for the replicated index.
     pub index: &'static Gauge,
-    /// How it is done.
+    /// The function that runs one round.
     pub round: Round,
-    /// Somebody needs them: then people hear of failures.
+    /// Returns whether the data is in use. If not, failures are logged at debug level.
     pub matters: fn(&Server) -> bool,
 }
 
 impl Copies {
-    /// Keeps the copies; runs in all datacenters but the primary.
+    /// Leader task in secondary datacenters: runs replication rounds, with backoff after failures.
     pub(super) async fn keep(self, server: Server) {
         if server.acl().is_primary() {
             return std::future::pending().await;
@@ -73,8 +73,9 @@ impl Copies {
     }
 }
 
-/// Without a replication token the primary shows nothing where access control refuses by default, and does not say that it hides
-/// something: all copies would go.
+/// Returns true if there is no replication token and the default policy is deny. The primary would
+/// then return empty lists without marking them as filtered, and replication would delete
+/// everything.
 pub(super) fn sees_nothing(server: &Server) -> bool {
     let acl = server.acl();
     acl.enabled && acl.default_policy == Base::Deny && acl.tokens.replication().is_empty()

@@ -26,12 +26,12 @@ const FORMATION_PERIOD: Duration = Duration::from_secs(15);
 /// How long the Raft configuration must be unchanged before additional voters count as growth instead of replacements.
 const GROWTH_PERIOD: Duration = Duration::from_secs(300);
 
-/// A server that may have to go.
+/// A server that may have to be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Candidate {
     id: String,
     voter: bool,
-    /// Its name while gossip knows it.
+    /// Node name, if gossip still knows the server.
     name: Option<String>,
     /// Time since it last responded to this leader, or since the election if it never did.
     silence: Duration,
@@ -52,7 +52,7 @@ struct ClusterSize {
 impl ClusterSize {
     /// Returns the number of voters that the cluster is meant to have.
     fn target(self) -> usize {
-        // An even voter adds no fault tolerance, so it is a replacement unless `bootstrap_expect` asks for it.
+        // An even voter adds no fault tolerance, so it is a replacement unless `bootstrap_expect` requires it.
         let odd_voters = self.voters.saturating_sub(1) | 1;
         let observed = match self.stored {
             // More voters than expected may be replacements that an older leader has not cleaned up.
@@ -73,7 +73,7 @@ impl ClusterSize {
     }
 }
 
-/// What this leader has observed. Losing it in an election only restarts timers.
+/// The leader's record of missing servers. Losing it in an election only restarts timers.
 pub(super) struct Missing {
     elected: Instant,
     /// When each missing server last responded, by ID.
@@ -147,8 +147,9 @@ impl Missing {
     }
 }
 
-/// The servers to remove, from `voters` voters: first those that gossip does not know, then those that failed; of both those
-/// that do not vote first. Never so many voters at once that a majority would go, and never below the smallest quorum.
+/// Selects the servers to remove from a cluster of `voters` voters. Servers unknown to gossip come
+/// before failed ones, and non-voters come first in each group. A group never removes half or more
+/// of the voters, and `min_quorum` is respected.
 fn doomed(mut candidates: Vec<Candidate>, mut voters: usize, min_quorum: usize) -> Vec<Candidate> {
     candidates.sort_by(|a, b| {
         let batch = |candidate: &Candidate| (candidate.name.is_some(), candidate.voter);
@@ -172,7 +173,7 @@ fn doomed(mut candidates: Vec<Candidate>, mut voters: usize, min_quorum: usize) 
     chosen
 }
 
-/// Servers of the raft configuration that gossip has given up or forgotten and that do not answer this leader.
+/// Returns the Raft peers that are failed or unknown in gossip and do not respond to this leader.
 fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
     let (_, peers) = server.raft().configuration();
     let known = server.inner.directory.servers();
@@ -182,7 +183,7 @@ fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
     let candidates = others.filter_map(|peer| {
         let name = match known.get(&peer.id) {
             Some(member) if member.status.is_here() => return None,
-            // one that left is removed without our doing
+            // Reconciliation removes servers that left.
             Some(member) if member.status == MemberStatus::Left => return None,
             Some(member) => Some(member.name.clone()),
             None => None,
@@ -192,7 +193,8 @@ fn candidates(server: &Server, elected: Instant) -> Vec<Candidate> {
     candidates.collect()
 }
 
-/// Servers that failed and are in no raft configuration: they were removed, or never got there.
+/// Returns the failed servers that are not in the Raft configuration, because they were removed or
+/// never added.
 fn outsiders(server: &Server) -> Vec<Candidate> {
     let (_, peers) = server.raft().configuration();
     let known = server.inner.directory.servers();
@@ -248,13 +250,14 @@ pub(super) async fn remove(server: &Server, settings: &AutopilotConfig, missing:
                 target: "agent.server.autopilot",
                 %name,
                 error = %error.text,
-                "failed to make a server leave",
+                "failed to force-leave a server",
             );
         }
     }
 }
 
-/// There are sessions on the node that its loss has not ended: they live for their own time, and would end with the node.
+/// Returns true if the node has sessions that survived its failure. Removing the node would end
+/// them early.
 fn has_sessions(server: &Server, node: &str) -> bool {
     !server.store().snapshot().node_sessions(&mut WatchSet::none(), node).1.is_empty()
 }
@@ -277,7 +280,8 @@ async fn force_leave(server: &Server, name: &str) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// Candidates from words like `v1` (a voter that failed), `s2` (a stale one), `n3` (failed, does not vote).
+    /// Parses candidates such as `v1` (failed voter), `s2` (stale voter) and `n3` (failed
+    /// non-voter).
     fn candidates(words: &[&str]) -> Vec<Candidate> {
         let parse = |word: &&str| {
             let (kind, id) = word.split_at(1);

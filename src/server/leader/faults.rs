@@ -1,5 +1,6 @@
-//! What cannot work in the mesh and between datacenters as it is set up. Logs of several machines tell it in pieces; the leader looks for it and
-//! has it told with the health of the servers.
+//! Detects misconfiguration of the mesh and of federation. The symptoms are otherwise spread over
+//! the logs of several machines, so the leader checks for it and publishes the faults with the
+//! server health summary.
 
 use crate::membership::cluster_tag;
 use crate::{RemoteServer, Server};
@@ -17,14 +18,14 @@ use tribune_types::name::is_same;
 use tribune_types::overview::Fault;
 use tribune_types::service::{MESH_GATEWAY, TERMINATING_GATEWAY, Upstream};
 
-/// Time between two looks.
+/// Interval between checks.
 const PAUSE: Duration = Duration::from_secs(3);
-/// How long a server of another datacenter may take to answer.
+/// Timeout for pinging a server in another datacenter.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Most faults that are told.
+/// Maximum number of faults reported.
 const MOST: usize = 20;
 
-/// Looks again and again; runs while this server leads.
+/// Leader task: checks for faults periodically.
 pub(super) async fn look(server: Server) {
     let read =
         || server.store().read(|state, watch| (gateways(&server, state, watch), dead_ends(&server, state, watch)));
@@ -55,24 +56,24 @@ fn fault(text: String, remedy: impl Into<String>) -> Fault {
     Fault { text, remedy: remedy.into(), services: Vec::new() }
 }
 
-/// How the servers of a datacenter come by certificates that others believe.
+/// Returns the remedy for untrusted server certificates in a datacenter.
 fn certificate_of(datacenter: &str) -> String {
     format!(
-        "give the servers of {datacenter} certificates of the common authority with their name: tls cert create -server \
+        "give the servers of {datacenter} certificates with their name, signed by the shared CA: tls cert create -server \
          -dc={datacenter}"
     )
 }
 
-/// Servers that look at names do not take this one for a server of its datacenter.
+/// Reports a fault if this server's certificate would fail server hostname verification.
 fn own_name(server: &Server) -> Option<Fault> {
     let (config, through_gateways) = (server.config(), server.config().connections.gateways.is_some());
     let error = config.tls.proves_itself().err().filter(|_| through_gateways || config.tls.verifies_names())?;
     let datacenter = &config.datacenter;
-    let text = format!("other datacenters refuse the servers of {datacenter}: {error}");
+    let text = format!("other datacenters reject the servers of {datacenter}: {error}");
     Some(fault(text, format!("correct datacenter = {datacenter:?}, or {}", certificate_of(datacenter))))
 }
 
-/// The primary datacenter is not among those that are known.
+/// Reports a fault if the primary datacenter is unknown.
 async fn primary(server: &Server) -> Option<Fault> {
     let config = server.config();
     let primary = &config.acl.primary_datacenter;
@@ -88,12 +89,12 @@ async fn primary(server: &Server) -> Option<Fault> {
     Some(fault(format!("{text}: {error}"), remedy(primary, &error, true)))
 }
 
-/// What helps when servers of a datacenter cannot be asked.
+/// Returns the remedy for unreachable servers in a datacenter.
 fn remedy(datacenter: &str, error: &str, through_gateways: bool) -> String {
     match (error.contains("tls: ") || error.contains("x509: "), through_gateways) {
         (true, _) => certificate_of(datacenter),
         (_, true) => format!(
-            "{datacenter} needs a mesh gateway that runs, is registered with -expose-servers, and can be reached at its -wan-address; \
+            "{datacenter} needs a running mesh gateway that is registered with -expose-servers and reachable at its -wan-address; \
              primary_gateways names those of the primary datacenter"
         ),
         _ => format!(
@@ -102,42 +103,44 @@ fn remedy(datacenter: &str, error: &str, through_gateways: bool) -> String {
     }
 }
 
-/// Gossip knows servers of a datacenter that cannot be asked. Those that are silent altogether are no fault of what is set up.
+/// Reports a fault if servers that are alive in gossip do not respond to RPC. Failed servers are
+/// not a misconfiguration.
 async fn reach(server: &Server, datacenter: &str) -> Option<Fault> {
     let mut servers = server.router().servers(datacenter);
     servers.retain(|server| server.alive);
-    // the same words again as long as nothing changes
+    // Sort so that the message is stable between checks.
     servers.sort_by(|a, b| a.name.cmp(&b.name));
     let ask = async |other: &Arc<RemoteServer>| {
         let asked = server.connections().call::<StatusPing>(other.destination(), &Empty {}, PATIENCE).await;
-        // what stands before it is the same for all failures
+        // Strip the prefix that all connection failures share.
         let why = |text: String| text.rsplit("failed to get conn: ").next().unwrap_or_default().to_owned();
         asked.err().map(|error| (other.name.clone(), why(error.to_string())))
     };
     let failures: Vec<_> = join_all(servers.iter().map(ask)).await.into_iter().flatten().collect();
     let (name, error) = failures.first()?;
     let text = format!(
-        "{} of {} servers of the datacenter {datacenter} cannot be asked: {name}: {error}",
+        "{} of {} servers of the datacenter {datacenter} are unreachable: {name}: {error}",
         failures.len(),
         servers.len()
     );
     Some(fault(text, remedy(datacenter, error, server.config().connections.gateways.is_some())))
 }
 
-/// Servers of other datacenters come through gateways, and there is none that lets them.
+/// Reports a fault if WAN federation uses mesh gateways but no local gateway exposes the servers.
 fn gateways(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Option<Fault> {
     server.config().connections.gateways.as_ref()?;
     let gateways = state.service_dump(watch, Some(MESH_GATEWAY)).1;
     let why = match gateways.first() {
         None => "there is no mesh gateway".to_owned(),
         Some(_) if gateways.iter().any(|gateway| exposes_servers(&gateway.service)) => return None,
-        Some(one) => format!("the mesh gateway {} on {} lets none through", one.service.service, one.node.node),
+        Some(one) => format!("the mesh gateway {} on {} does not expose the servers", one.service.service, one.node.node),
     };
     let remedy = "register a mesh gateway with -expose-servers, or with consul-wan-federation = \"1\" in its meta";
-    Some(fault(format!("servers of other datacenters have no way here: {why}"), remedy))
+    Some(fault(format!("servers of other datacenters cannot reach this one: {why}"), remedy))
 }
 
-/// Proxies and gateways that lead nowhere; those with a datacenter only for as long as nobody knows that.
+/// Finds upstreams and gateway services that cannot be reached. A fault paired with a datacenter
+/// applies only while that datacenter is unknown.
 fn dead_ends(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Vec<(Option<String>, Fault)> {
     let own = &server.config().datacenter;
     let told = |used: &Used| {
@@ -148,7 +151,7 @@ fn dead_ends(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Vec<(Op
     let mut found: Vec<_> =
         in_vain.flat_map(|used| state.users_by_service(&used, MOST)).filter_map(|used| told(&used)).collect();
     found.extend(state.led_in_vain(own).into_iter().map(|Vain { kind, gateway, service, why }| {
-        let subject = format!("the {kind} {gateway} leads to {service}");
+        let subject = format!("the {kind} {gateway} routes to {service}");
         let outside = kind == TERMINATING_GATEWAY;
         let remedy = || format!("correct the entry of the gateway, or register {service} with its address and port");
         let told = nobody(&subject, &service, &why);
@@ -158,7 +161,8 @@ fn dead_ends(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> Vec<(Op
     found
 }
 
-/// The service of a proxy, the proxy itself, and the service of this datacenter to which the upstream leads.
+/// Returns the services that a fault affects: the proxy's service, the proxy, and the upstream if
+/// it is local.
 fn concerned(used: &Used) -> Vec<String> {
     let Upstream { destination_name, destination_peer, datacenter, .. } = &used.upstream;
     let is_near = used.upstream.is_service() && destination_peer.is_empty() && datacenter.is_empty();
@@ -166,7 +170,7 @@ fn concerned(used: &Used) -> Vec<String> {
     own.into_iter().chain(is_near.then_some(destination_name)).cloned().collect()
 }
 
-/// What is wrong with an upstream of a proxy, if anything is.
+/// Returns the fault of a proxy's upstream, if it has one.
 fn upstream(state: &Snapshot, own: &str, used: &Used) -> Option<(Option<String>, Fault)> {
     let Upstream { destination_name: name, destination_peer: peer, datacenter, .. } = &used.upstream;
     let subject = format!("{} on {} uses", used.proxy.id, used.node.node);
@@ -181,13 +185,13 @@ fn upstream(state: &Snapshot, own: &str, used: &Used) -> Option<(Option<String>,
         }
         if state.peering(&mut WatchSet::none(), peer).1.is_some() {
             let remedy = format!(
-                "see that 'peering list' calls {peer} ACTIVE; there, register {name} with connect {{ sidecar_service {{}} }}, name it in \
+                "check that 'peering list' shows {peer} as ACTIVE; in the peer, register {name} with connect {{ sidecar_service {{}} }}, name it in \
                  exported-services, and run a mesh gateway"
             );
-            fault(format!("{subject} {name} of the peer {peer}, which has told no way to call it"), remedy)
+            fault(format!("{subject} {name} of the peer {peer}, which has exported no endpoints for it"), remedy)
         } else {
             let remedy = format!(
-                "correct destination_peer of the upstream, or make the peering: peering establish -name={peer}"
+                "correct destination_peer of the upstream, or establish the peering: peering establish -name={peer}"
             );
             fault(format!("{subject} {name} of the peer {peer}, which is unknown here"), remedy)
         }
@@ -202,7 +206,8 @@ fn upstream(state: &Snapshot, own: &str, used: &Used) -> Option<(Option<String>,
     Some((None, told))
 }
 
-/// Nobody answers for a service, or for the one to which config entries lead from there.
+/// Builds the fault for a service, or the target that config entries redirect it to, that is
+/// unregistered or has no proxy.
 fn nobody(subject: &str, service: &str, why: &Unanswered) -> Fault {
     let (Unanswered::Unknown(end) | Unanswered::Outside(end)) = why;
     let way = if is_same(end, service) { String::new() } else { format!(", and from there to {end}") };

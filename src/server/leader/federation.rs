@@ -1,5 +1,6 @@
-//! Federation states (`spec/semantics.md` 23.5): the leader of every datacenter tells the primary where the mesh gateways of its own
-//! are, and copies what the others have told.
+//! Federation state anti-entropy and replication (`spec/semantics.md` 23.5). Each datacenter's
+//! leader reports its mesh gateways to the primary and replicates the states of the other
+//! datacenters.
 
 use super::copies::{Copies, sees_nothing};
 use super::pace::{Backoff, NO_TOKEN, Pace};
@@ -20,14 +21,14 @@ use tribune_types::{CheckServiceNode, Index, QueryOptions, Result, Timestamp};
 static STATUS: Gauge = Gauge::new("leader.replication.federation-state.status");
 static INDEX: Gauge = Gauge::new("leader.replication.federation-state.index");
 
-/// Changes a second that are told, and how many at once.
+/// Rate limit for anti-entropy syncs: interval and burst.
 const TELL: (Duration, u32) = (Duration::from_secs(5), 3);
-/// How long the copy of what was told may take to come back, before it is told again.
+/// How long to wait for a synced state to be replicated back before syncing it again.
 const ECHO: Duration = Duration::from_secs(30);
-/// Time between looks for datacenters that are gone.
+/// Interval between checks for datacenters that no longer exist.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Copies the states of the primary datacenter; runs in the others.
+/// Replicates federation states from the primary datacenter.
 pub(super) const COPIES: Copies = Copies {
     kind: Replicated::FederationStates,
     status: &STATUS,
@@ -36,7 +37,8 @@ pub(super) const COPIES: Copies = Copies {
     matters: are_used,
 };
 
-/// Servers find other datacenters by the states. Without that they are told all the same, as in all clusters.
+/// Returns true if servers use federation states to reach other datacenters. The states are synced
+/// either way.
 fn are_used(server: &Server) -> bool {
     server.config().connections.gateways.is_some()
 }
@@ -49,7 +51,7 @@ async fn apply(server: &Server, op: FederationStateOp, state: FederationState) -
     server.apply(Command::FederationState(Box::new(request(op, state))), "").await.map(drop)
 }
 
-/// Keeps what is known of this datacenter like its catalog.
+/// Leader task: keeps this datacenter's federation state in sync with its catalog.
 pub(super) async fn tell(server: Server) {
     let datacenter = server.config().datacenter.as_str();
     let (mut pace, mut failures) = (Pace::new(TELL.0, TELL.1), Backoff::default());
@@ -98,7 +100,7 @@ async fn tell_once(server: &Server, mesh_gateways: Vec<CheckServiceNode>) -> Res
     server.ask_primary::<FederationStateApply>(request).await.map(drop)
 }
 
-/// One comparison with the primary; the index that the copies are good for.
+/// Runs one replication round and returns the replicated index.
 async fn round(server: &Server, last: Index, pace: &mut Pace) -> Result<Index> {
     let acl = &server.config().acl;
     let token = acl.tokens.replication();
@@ -116,7 +118,7 @@ async fn round(server: &Server, last: Index, pace: &mut Pace) -> Result<Index> {
     Ok(theirs.meta.index)
 }
 
-/// What makes the copies like the originals.
+/// Returns the writes that bring the local states in line with the primary's.
 fn difference(
     ours: &[Arc<FederationState>],
     theirs: &[Arc<FederationState>],
@@ -139,7 +141,7 @@ fn difference(
     gone.chain(changed).collect()
 }
 
-/// Removes what datacenters have told that are gone; runs in the primary one.
+/// Leader task in the primary datacenter: deletes the states of datacenters that no longer exist.
 pub(super) async fn prune(server: Server) {
     if !server.acl().is_primary() {
         return std::future::pending().await;

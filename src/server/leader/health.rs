@@ -1,4 +1,4 @@
-//! The health of the servers (`spec/semantics.md` 14.2): every server is asked how far its raft is.
+//! Autopilot's server health (`spec/semantics.md` 14.2), computed from each server's Raft stats.
 
 use crate::Server;
 use crate::membership::members::Member;
@@ -19,10 +19,10 @@ use tribune_types::{GoDuration, Index, Timestamp};
 static HEALTHY: Gauge = Gauge::new("autopilot.healthy");
 static TOLERANCE: Gauge = Gauge::new("autopilot.failure_tolerance");
 
-/// The last contact of a server that did not say when it was.
+/// The last-contact value of a server that reported none.
 const NEVER: GoDuration = GoDuration(-1);
 
-/// How far a server's raft is.
+/// A server's Raft progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
     contact: GoDuration,
@@ -44,16 +44,16 @@ impl From<RaftStats> for Progress {
 #[derive(Default)]
 pub(crate) struct Health {
     current: RwLock<ClusterHealth>,
-    /// Autopilot shall look at the servers before its time.
+    /// Wakes autopilot before its next tick.
     soon: Notify,
-    /// Since when this server leads.
+    /// When this server became leader.
     leads_since: Mutex<Timestamp>,
-    /// What cannot work as it is set up.
+    /// The detected misconfigurations.
     faults: Mutex<Vec<Fault>>,
 }
 
 impl Health {
-    /// The last health.
+    /// Returns the most recently computed health.
     pub(crate) fn current(&self) -> ClusterHealth {
         self.current.read().clone()
     }
@@ -70,12 +70,12 @@ impl Health {
         summarize(servers)
     }
 
-    /// This server begins to lead.
+    /// Records that this server has become leader.
     pub(super) fn lead(&self) {
         *self.leads_since.lock() = Timestamp::now().to_second();
     }
 
-    /// What overviews show of the servers.
+    /// Returns the server summary shown in the overview.
     pub(super) fn summary(&self, server: &Server) -> ServerSummary {
         let health = self.current.read();
         ServerSummary {
@@ -89,8 +89,8 @@ impl Health {
         }
     }
 
-    /// From now on this is what cannot work as it is set up. Another address in the same words is no news: gateways are tried in any order, and
-    /// all servers store what is told.
+    /// Replaces the faults, unless they differ only in addresses. Gateways are tried in random
+    /// order, and every change is replicated to all servers.
     pub(super) fn blame(&self, faults: Vec<Fault>) {
         let port = |word: &str| word.trim_end_matches(':').rsplit_once(':')?.1.parse::<u16>().ok();
         let words = |fault: &Fault| fault.text.split(' ').filter(|word| port(word).is_none()).collect::<String>();
@@ -106,7 +106,7 @@ impl Health {
         *self.current.write() = health;
     }
 
-    /// Another server leads now and knows better.
+    /// Clears the health after a loss of leadership.
     pub(super) fn forget(&self) {
         *self.current.write() = ClusterHealth::default();
         self.faults.lock().clear();
@@ -114,7 +114,7 @@ impl Health {
         TOLERANCE.set(0.0);
     }
 
-    /// Has autopilot look at the servers now: there is a new one.
+    /// Triggers an immediate health check, after a server was added.
     pub(super) fn look_soon(&self) {
         self.soon.notify_one();
     }
@@ -124,7 +124,8 @@ impl Health {
     }
 }
 
-/// Asks all servers at once how far they are; one that does not answer in time keeps its last answer.
+/// Fetches the Raft stats of all servers concurrently. A server that times out retains its previous
+/// stats.
 pub(super) async fn ask(server: &Server, last: &mut HashMap<String, Progress>) {
     let (_, peers) = server.raft().configuration();
     last.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
@@ -148,7 +149,7 @@ pub(super) async fn ask(server: &Server, last: &mut HashMap<String, Progress>) {
     last.insert(own.clone(), own_progress);
 }
 
-/// The health of every server of the raft configuration.
+/// Computes the health of every Raft peer.
 pub(super) fn assess(
     server: &Server,
     settings: &AutopilotConfig,
@@ -203,7 +204,8 @@ fn server_health(
     }
 }
 
-/// Healthy when all are; tolerant of as many losses as leave a majority of healthy voters.
+/// Computes cluster health. It is healthy if all servers are, and its failure tolerance is the
+/// number of healthy voters beyond a quorum.
 fn summarize(servers: Vec<ServerHealth>) -> ClusterHealth {
     let voters = servers.iter().filter(|server| server.voter).count() as i64;
     let healthy_voters = servers.iter().filter(|server| server.voter && server.healthy).count() as i64;

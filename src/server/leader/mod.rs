@@ -1,5 +1,5 @@
-//! What only the leader does (`spec/semantics.md` 13): each duty is a task that starts with the leadership and is stopped
-//! with it.
+//! Leader tasks (`spec/semantics.md` 13). Each starts when this server gains leadership and is
+//! cancelled when it loses it.
 
 mod acl;
 mod api_gateways;
@@ -32,14 +32,14 @@ use tribune_telemetry::metrics::{Gauge, Sample};
 static IS_LEADER: Gauge = Gauge::new("server.isLeader");
 static BARRIER: Sample = Sample::new("leader.barrier");
 
-/// How long a new leader waits to catch up before it tries again.
+/// Timeout for the Raft barrier of a new leader, after which it retries.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(120);
 /// User event of a new leader; its payload is the leader's name.
 const NEW_LEADER: &str = "consul:new-leader";
-/// Pause before a failed start of the duties is repeated.
+/// Delay before retrying after the leader tasks failed to start.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Follows the leadership for as long as the server runs.
+/// Starts and stops the leader tasks as leadership changes.
 pub(super) async fn watch_leadership(server: Server) {
     let mut leadership = server.raft().leadership();
     IS_LEADER.set(0.0);
@@ -68,7 +68,8 @@ pub(super) async fn watch_leadership(server: Server) {
     }
 }
 
-/// Catches up, declares the server ready and runs the duties; dropping the future stops them all.
+/// Waits for the Raft barrier, starts the leader tasks and marks the server ready. Dropping the
+/// future cancels the tasks.
 async fn lead(server: &Server) {
     announce(server).await;
     let start = Instant::now();
@@ -115,11 +116,11 @@ async fn lead(server: &Server) {
     duties.spawn(peering::run(server.clone()));
     server.inner.ready.send_replace(true);
     if let Some(Err(error)) = duties.join_next().await {
-        tracing::error!(target: "agent.server", %error, "a leader duty ended");
+        tracing::error!(target: "agent.server", %error, "leader task ended unexpectedly");
     }
 }
 
-/// Tells everybody in the datacenter that there is a new leader, so that they send what they could not.
+/// Broadcasts the new leader to the datacenter, so that agents retry their pending syncs.
 async fn announce(server: &Server) {
     let Some(pool) = &server.gossip().lan else { return };
     let name = Bytes::copy_from_slice(server.config().node_name.as_bytes());
@@ -128,13 +129,13 @@ async fn announce(server: &Server) {
     }
 }
 
-/// A leader that failed may have left a change of the voters half done.
+/// Completes a Raft membership change that the previous leader left unfinished.
 async fn settle(server: Server) {
     while let Err(error) = server.raft().finish_change().await {
         tracing::warn!(
             target: "agent.server",
             error = %error.text,
-            "a change of the raft configuration could not be finished",
+            "failed to finish a Raft configuration change",
         );
         sleep(RETRY).await;
     }
@@ -150,7 +151,7 @@ fn step_down(server: &Server) {
 }
 
 impl Server {
-    /// Starts the duties anew: what they keep in memory belongs to a state that was replaced.
+    /// Restarts the leader tasks after a snapshot restore has invalidated their in-memory state.
     pub(super) fn restart_duties(&self) {
         self.inner.restart.notify_one();
     }

@@ -1,21 +1,21 @@
-//! How fast copying may go: so many a second, with a few saved up.
+//! Token-bucket rate limiting and exponential backoff for leader tasks.
 
 use rand::RngExt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The wait after `n` failures in a row is 2^n seconds, up to this n.
+/// Maximum exponent of the backoff, which is at most 2^n seconds after n consecutive failures.
 const BACKOFF_MOST: u32 = 6;
 
-/// Time between looks for a replication token while there is none.
+/// Interval between checks for a replication token while there is none.
 pub(super) const NO_TOKEN: Duration = Duration::from_secs(1);
 
-/// Failures in a row.
+/// Exponential backoff with jitter. Holds the number of consecutive failures.
 #[derive(Default)]
 pub(super) struct Backoff(u32);
 
 impl Backoff {
-    /// Waits after one more, not all for the same time.
+    /// Records a failure and sleeps for the backoff delay.
     pub(super) async fn wait(&mut self) {
         self.0 = BACKOFF_MOST.min(self.0 + 1);
         let wait = Duration::from_secs(1 << self.0);
@@ -24,27 +24,27 @@ impl Backoff {
     }
 }
 
-/// A bucket of permits that fills itself.
+/// A token-bucket rate limiter.
 pub struct Pace {
     period: Duration,
     burst: u32,
-    /// When the bucket would be full again. It never lies before what is saved up by now.
+    /// When the bucket will be full again. A time in the past means that it is full.
     full: Instant,
 }
 
 impl Pace {
-    /// One permit a period, at most `burst` saved up.
+    /// Creates a limiter that grants one permit per `period`, with bursts of up to `burst`.
     pub fn new(period: Duration, burst: u32) -> Pace {
         Pace { period, burst, full: Instant::now() }
     }
 
-    /// Takes some permits; when that is over the caller may go on.
+    /// Reserves permits and returns when the caller may proceed.
     fn take(&mut self, permits: u32, now: Instant) -> Instant {
         self.full = self.full.max(now) + self.period * permits;
         self.full.checked_sub(self.period * self.burst).map_or(now, |from| from.max(now))
     }
 
-    /// Waits for so many permits.
+    /// Waits until `permits` permits are available.
     pub async fn wait(&mut self, permits: u32) {
         sleep_until(self.take(permits, Instant::now())).await;
     }
@@ -65,7 +65,7 @@ mod tests {
         assert_eq!(pace.take(1, start), start + second);
         assert_eq!(pace.take(2, start), start + 3 * second);
         let later = start + 100 * second;
-        assert_eq!(pace.take(5, later), later, "no more than the burst is saved up");
+        assert_eq!(pace.take(5, later), later, "capacity is capped at the burst");
         assert_eq!(pace.take(1, later), later + second);
     }
 }

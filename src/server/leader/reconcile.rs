@@ -1,4 +1,4 @@
-//! Makes the catalog agree with the members of the datacenter (`spec/semantics.md` 13.2).
+//! Reconciles the catalog with the LAN gossip members (`spec/semantics.md` 13.2).
 
 use super::servers;
 use crate::Server;
@@ -22,16 +22,17 @@ static RECONCILE_MEMBER: Sample = Sample::new("leader.reconcileMember");
 const SERF_CHECK_NAME: &str = "Serf Health Status";
 const ALIVE: &str = "Agent alive and reachable";
 const FAILED: &str = "Agent not live or unreachable";
-/// Pause before a pass with failures is repeated.
+/// Delay before retrying a pass that had failures.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Time after the start of a server in which gossip may not have told it of everybody yet.
+/// Time after startup during which the gossip member list may be incomplete.
 const GOSSIP_GRACE: Duration = Duration::from_secs(30);
 
-/// Members that were looked at, by name.
+/// The members at the previous pass, by name.
 type Seen = BTreeMap<String, Arc<Member>>;
 
-/// Reconciles at once, whenever members change, and all of them periodically; runs while this server leads.
+/// Leader task: reconciles all members at the start and periodically, and changed members
+/// immediately.
 pub(super) async fn run(server: Server) {
     let mut changes = server.members().changes();
     let mut seen = Seen::new();
@@ -57,7 +58,7 @@ pub(super) async fn run(server: Server) {
     }
 }
 
-/// Time until all members are looked at again.
+/// Returns the delay until the next full pass.
 fn next_pass(server: &Server, complete: bool) -> Duration {
     let interval = server.config().reconcile_interval;
     if !complete {
@@ -67,12 +68,13 @@ fn next_pass(server: &Server, complete: bool) -> Duration {
     if grace.is_zero() || server.gossip().lan.is_none() { interval } else { grace.min(interval) }
 }
 
-/// Gossip has had the time to tell of everybody, so that who is missing is gone.
+/// Returns true once gossip has had time to converge, so that a missing member is really gone.
 pub(super) fn gossip_is_complete(server: &Server) -> bool {
     server.gossip().lan.is_none() || server.inner.started.elapsed() >= GOSSIP_GRACE
 }
 
-/// One look at every member, then at every node that should be one; false when something failed.
+/// Reconciles every member, then reaps nodes that gossip no longer knows. Returns false if anything
+/// failed.
 async fn pass(server: &Server, members: &[Arc<Member>]) -> bool {
     let start = Instant::now();
     let mut complete = true;
@@ -88,7 +90,7 @@ async fn pass(server: &Server, members: &[Arc<Member>]) -> bool {
     complete
 }
 
-/// A look at the members that are not as they were, and at those that gossip has forgotten since.
+/// Reconciles the members that changed or disappeared since the previous pass.
 async fn changed(server: &Server, members: &[Arc<Member>], seen: &Seen) -> bool {
     let mut complete = true;
     let mut known = HashSet::with_capacity(members.len());
@@ -106,7 +108,7 @@ async fn changed(server: &Server, members: &[Arc<Member>], seen: &Seen) -> bool 
         complete &= reap(server, name).await;
         free.insert(&member.id);
     }
-    // who waited for the id of one that is gone now has it
+    // A member that was waiting for a departed member's node ID can register now.
     for member in members.iter().filter(|member| member.status.is_here() && free.contains(member.id.as_str())) {
         complete &= look_at(server, member).await;
     }
@@ -120,8 +122,8 @@ async fn look_at(server: &Server, member: &Member) -> bool {
     logged(&member.name, result)
 }
 
-/// Removes a node that gossip has forgotten, a server also from raft. Returns false if that has to
-/// be tried again.
+/// Deregisters a node that gossip no longer knows, and removes it from Raft if it is a server.
+/// Returns false if this must be retried.
 async fn reap(server: &Server, node: &str) -> bool {
     let state = server.store().snapshot();
     let Some(row) = state.node_by_name(node) else { return true };
@@ -147,7 +149,7 @@ async fn reap(server: &Server, node: &str) -> bool {
 fn logged(member: &str, result: Result<()>) -> bool {
     match result {
         Ok(()) => true,
-        // a token that may not do this is the operator's business, again and again
+        // Retrying cannot fix a permission error; only an operator can.
         Err(error) if error.is(ErrorKind::PermissionDenied) => true,
         Err(error) => {
             tracing::error!(target: "agent.server", %member, error = %error.text, "failed to reconcile member");
@@ -156,7 +158,8 @@ fn logged(member: &str, result: Result<()>) -> bool {
     }
 }
 
-/// Nodes that gossip once vouched for and that it no longer knows. External nodes have no `serfHealth` and stay.
+/// Returns the nodes that have a `serfHealth` check but are no longer in gossip. External nodes
+/// have no such check and stay.
 fn vanished(server: &Server, members: &[Arc<Member>]) -> BTreeSet<String> {
     let known: BTreeSet<String> = members.iter().map(|member| member.name.to_lowercase()).collect();
     let (_, checks) = server.store().snapshot().checks_in_state(&mut WatchSet::none(), "any", &BTreeMap::new());
@@ -181,7 +184,7 @@ async fn reconcile(server: &Server, member: &Member) -> Result<()> {
                 }
                 release(server, member, &node).await?;
             }
-            // the catalog shows the member even while raft does not take it
+            // Register the member in the catalog even if adding it to Raft fails.
             let added = servers::ensure(server, member).await;
             alive(server, member).await?;
             added
@@ -192,19 +195,19 @@ async fn reconcile(server: &Server, member: &Member) -> Result<()> {
     }
 }
 
-/// The row that has the id of a member under another name.
+/// Returns the catalog node that has the member's ID under a different name.
 fn former_name(server: &Server, member: &Member) -> Option<Arc<Node>> {
     let node = server.store().snapshot().node_with_id(&member.id)?;
     (!node.node.eq_ignore_ascii_case(&member.name)).then_some(node)
 }
 
-/// The agent that a row stands for is a living member.
+/// Returns true if the agent of a catalog node is a live member.
 fn is_here(server: &Server, node: &Node) -> bool {
     let is = |member: &Member| member.name.eq_ignore_ascii_case(&node.node) && !is_of_another(node, member);
     server.members().list().iter().any(|member| member.status.is_here() && is(member))
 }
 
-/// What the catalog holds of a member: its node and the status of its `serfHealth`.
+/// Returns a member's catalog node and its `serfHealth` check.
 fn stored(server: &Server, name: &str) -> (Option<Arc<Node>>, Option<Arc<HealthCheck>>) {
     let state = server.store().snapshot();
     let (_, checks) = state.node_checks(&mut WatchSet::none(), name);
@@ -247,13 +250,14 @@ async fn alive(server: &Server, member: &Member) -> Result<()> {
     server.apply(Command::Register(Box::new(request)), "").await.map(drop)
 }
 
-/// The row was made by an agent with another id: the machine was set up anew, or the row comes from a restored archive.
+/// Returns true if the node was registered under a different node ID, as after a rebuild of the
+/// machine or a snapshot restore.
 fn is_of_another(node: &Node, member: &Member) -> bool {
     !node.id.is_empty() && !member.id.is_empty() && !node.id.eq_ignore_ascii_case(&member.id)
 }
 
-/// Says of a row that its agent is gone, since the pool knows its name or its id as that of `member`: as long as the row passes
-/// for alive, both are reserved for it.
+/// Marks a node critical because `member` now has its name or ID. While the node is healthy, the
+/// catalog reserves both for it.
 async fn release(server: &Server, member: &Member, node: &Node) -> Result<()> {
     tracing::info!(
         target: "agent.server",
@@ -261,12 +265,12 @@ async fn release(server: &Server, member: &Member, node: &Node) -> Result<()> {
         id = %member.id,
         node = %node.node,
         node_id = %node.id,
-        "member takes over the node of one that is gone",
+        "member takes over the node of a departed member",
     );
     mark_critical(server, member, &node.id, &node.node, &node.address).await
 }
 
-/// Says of the row with this id, name and address that its agent does not answer.
+/// Sets the `serfHealth` check of this node to critical.
 async fn mark_critical(server: &Server, member: &Member, id: &str, name: &str, address: &str) -> Result<()> {
     let request = RegisterRequest {
         datacenter: server.config().datacenter.clone(),
@@ -280,9 +284,10 @@ async fn mark_critical(server: &Server, member: &Member, id: &str, name: &str, a
     server.apply(Command::Register(Box::new(request)), "").await.map(drop)
 }
 
-/// Registers an alive member whose row was `node` when we looked. The agent of the member registers its node as well, with
-/// tagged addresses and metadata that only it knows; it may do so before this is applied, so a row that exists is left
-/// alone unless its address is wrong.
+/// Builds the registration of an alive member whose catalog entry was `node`. The member's agent
+/// also registers the node, with tagged addresses and metadata that only it knows, and may do so
+/// before this request is applied. An existing node is therefore left unchanged unless its address
+/// is wrong.
 fn alive_request(
     datacenter: &str,
     member: &Member,
@@ -308,7 +313,7 @@ fn alive_request(
     }
 }
 
-/// The member's `consul` instance stands in the catalog with this metadata.
+/// Returns true if the catalog has the member's `consul` service with this metadata.
 fn is_stored(server: &Server, member: &Member, service: &NodeService) -> bool {
     let (_, found) = server.store().snapshot().node_services(&mut WatchSet::none(), &member.name);
     let services = found.map(|(_, services)| services).unwrap_or_default();
@@ -328,7 +333,8 @@ async fn failed(server: &Server, member: &Member) -> Result<()> {
     mark_critical(server, member, &member.id, &member.name, &address).await
 }
 
-/// A member that left goes from the catalog, a server also from raft; a leader that leaves is its successor's business.
+/// Deregisters a member that left, and removes it from Raft if it is a server. A leaving leader is
+/// removed by its successor.
 async fn left(server: &Server, member: &Member) -> Result<()> {
     if member.id == server.config().node_id || member.name == server.config().node_name {
         return Ok(());

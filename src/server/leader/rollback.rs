@@ -32,7 +32,7 @@ use tribune_types::{
 /// Interval between queries to the primary while replication is paused.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What an operator can do about a pause.
+/// Instructions for the operator when replication is paused.
 const REMEDY: &str = "restore a current snapshot in the primary datacenter; to accept its present state and delete what \
                       it lacks, run 'operator resume-replication' in this datacenter";
 
@@ -249,7 +249,8 @@ async fn pause_for_new_state(server: &Server, kind: Replicated, changed: &str) -
 /// store one that was last written at or before that index. It is called only if the primary is in doubt.
 ///
 /// # Errors
-/// Replication of this kind is paused, or the primary cannot be queried. The caller then calls [`wait_if_paused`].
+/// Returns an error if replication of this kind is paused or the primary cannot be queried. The
+/// caller then calls [`wait_if_paused`].
 pub(crate) async fn verify(
     server: &Server,
     kind: Replicated,

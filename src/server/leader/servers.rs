@@ -1,4 +1,5 @@
-//! Which servers take part in raft: those that join are added, those that leave are removed (`spec/semantics.md` 13.2, 14.3).
+//! Adds servers that join to the Raft configuration and removes those that leave
+//! (`spec/semantics.md` 13.2, 14.3).
 
 use crate::Server;
 use crate::membership::bootstrap::peers_of;
@@ -7,7 +8,7 @@ use tribune_gossip::MemberStatus;
 use tribune_raft::{Affiliation, Peer};
 use tribune_types::{Error, Result};
 
-/// Makes a living server part of the raft configuration, as one that does not vote yet, under the address that it has now.
+/// Adds a live server to the Raft configuration as a non-voter, or updates its address.
 pub(super) async fn ensure(server: &Server, member: &Member) -> Result<()> {
     let Some(address) = member.server_address() else { return Ok(()) };
     if member.id == server.config().node_id {
@@ -72,7 +73,7 @@ async fn may_join(server: &Server, member: &Member, address: &str) -> Result<boo
     Ok(true)
 }
 
-/// Another server that was told to elect itself, when this one was told so as well.
+/// Returns another live server in bootstrap mode, if `member` is in bootstrap mode too.
 fn rival(server: &Server, member: &Member) -> Option<String> {
     let bootstraps = |member: &Member| member.server.as_ref().is_some_and(|details| details.bootstrap);
     if !bootstraps(member) {
@@ -84,7 +85,7 @@ fn rival(server: &Server, member: &Member) -> Option<String> {
     members.iter().find(other).map(|other| other.name.clone())
 }
 
-/// Removes servers whose address has gone over to another one.
+/// Removes Raft peers whose address now belongs to a different server.
 async fn remove_at(server: &Server, peers: &[Peer], address: &str) -> Result<()> {
     let doomed: Vec<&Peer> = peers.iter().filter(|peer| peer.address == address && is_gone(server, peer)).collect();
     let voters = peers.iter().filter(|peer| peer.voter).count();
@@ -101,14 +102,15 @@ async fn remove_at(server: &Server, peers: &[Peer], address: &str) -> Result<()>
     Ok(())
 }
 
-/// The server is not at the address that the log knows: gossip has it elsewhere or not at all.
+/// Returns true unless gossip has the peer alive at its Raft address.
 fn is_gone(server: &Server, peer: &Peer) -> bool {
     server.inner.directory.server(&peer.id).is_none_or(|member| {
         !member.status.is_here() || member.server_address().is_none_or(|address| address.to_string() != peer.address)
     })
 }
 
-/// Takes a server that left out of the raft configuration, unless it is back under another name.
+/// Removes a server that left from the Raft configuration, unless it has rejoined under another
+/// name.
 pub(super) async fn remove(server: &Server, id: &str) -> Result<()> {
     let back = server.inner.directory.server(id).is_some_and(|member| member.status != MemberStatus::Left);
     if back || !server.raft().configuration().1.iter().any(|peer| peer.id == id) {

@@ -1,4 +1,5 @@
-//! Session timers (`spec/semantics.md` 7.4): they live in the leader's memory alone, renewing writes nothing.
+//! Session TTL timers (`spec/semantics.md` 7.4). They exist only in the leader's memory, so a
+//! renewal needs no Raft write.
 
 use crate::Server;
 use parking_lot::Mutex;
@@ -16,23 +17,23 @@ use tribune_types::{GoDuration, Session, SessionRequest};
 static INVALIDATE: Sample = Sample::new("session_ttl.invalidate");
 static ACTIVE: Gauge = Gauge::new("session_ttl.active");
 
-/// A session lives this many times its TTL without renewal: the owner's clock and network may be slow.
+/// A session expires after this multiple of its TTL, to allow for slow client clocks and networks.
 const TTL_FACTOR: u32 = 2;
-/// Attempts to end an expired session.
+/// Maximum number of attempts to destroy an expired session.
 const ATTEMPTS: u32 = 6;
-/// Pause after the first failed attempt; it doubles.
+/// Initial backoff after a failed attempt. It doubles each time.
 const RETRY: Duration = Duration::from_secs(10);
 /// Sleep while there is no timer at all.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The time of an unrenewed session, `None` when it has no limit.
+/// Returns how long a session lives without renewal, or `None` if it has no TTL.
 fn lifetime(session: &Session) -> Option<Duration> {
     let ttl = session.ttl.parse::<GoDuration>().ok()?.to_std();
     (!ttl.is_zero()).then(|| ttl * TTL_FACTOR)
 }
 
-/// Deadlines by session. Every session has one entry in the heap, which may be older than its deadline: renewing touches
-/// the map alone.
+/// Session deadlines. A renewal updates only the map, so a session's single heap entry may be
+/// earlier than its deadline.
 #[derive(Default)]
 struct Timers {
     deadlines: HashMap<String, Instant>,
@@ -40,7 +41,7 @@ struct Timers {
 }
 
 impl Timers {
-    /// Sets a deadline; true when it is now the first to come.
+    /// Sets a deadline and returns true if it is now the earliest.
     fn set(&mut self, id: &str, deadline: Instant) -> bool {
         if let Some(known) = self.deadlines.get_mut(id) {
             *known = deadline;
@@ -55,7 +56,7 @@ impl Timers {
         self.deadlines.remove(id);
     }
 
-    /// Takes the sessions whose deadline has passed; also when to look again.
+    /// Removes and returns the expired sessions, along with the time of the next check.
     fn due(&mut self, now: Instant) -> (Vec<String>, Option<Instant>) {
         let mut due = Vec::new();
         while let Some(Reverse((at, _))) = self.heap.peek() {
@@ -76,7 +77,7 @@ impl Timers {
     }
 }
 
-/// The timers of a leader; none on other servers.
+/// The session timers, which run only on the leader.
 #[derive(Default)]
 pub(crate) struct SessionTimers {
     timers: Mutex<Option<Timers>>,
@@ -98,7 +99,7 @@ impl SessionTimers {
         ACTIVE.set(0.0);
     }
 
-    /// Gives a session its full time again.
+    /// Restarts a session's timer.
     pub(crate) fn reset(&self, session: &Session) {
         let Some(lifetime) = lifetime(session) else { return };
         if let Some(timers) = &mut *self.timers.lock()
@@ -108,7 +109,7 @@ impl SessionTimers {
         }
     }
 
-    /// Forgets a session.
+    /// Removes a session's timer.
     pub(crate) fn clear(&self, id: &str) {
         if let Some(timers) = &mut *self.timers.lock() {
             timers.clear(id);
@@ -124,7 +125,7 @@ impl SessionTimers {
     }
 }
 
-/// Ends sessions when their time is over; runs while this server leads.
+/// Leader task: destroys sessions when they expire.
 pub(super) async fn expire(server: Server) {
     let timers = &server.inner.session_timers;
     let mut ending = JoinSet::new();
@@ -141,7 +142,7 @@ pub(super) async fn expire(server: Server) {
     }
 }
 
-/// Destroys one expired session, again and again if it must.
+/// Destroys an expired session, retrying with exponential backoff.
 async fn end(server: Server, id: String) {
     for attempt in 0..ATTEMPTS {
         if server.store().snapshot().session(&mut WatchSet::none(), &id).1.is_none() {

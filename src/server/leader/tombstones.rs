@@ -1,4 +1,5 @@
-//! Tombstone collection (`spec/semantics.md` 9): a tombstone keeps the index of its prefix up for 15 minutes, then goes.
+//! Tombstone garbage collection (`spec/semantics.md` 9). A tombstone keeps the index of its prefix
+//! from going backwards, and is reaped after 15 minutes.
 
 use crate::Server;
 use std::collections::VecDeque;
@@ -10,7 +11,7 @@ use tribune_types::Index;
 
 static REAP: Sample = Sample::new("leader.reapTombstones");
 
-/// What is to be reaped when: all deletes of one slot of the grid go together.
+/// Pending reaps. All deletes within one granularity interval are reaped together.
 struct Schedule {
     ttl: Duration,
     slots: VecDeque<(Instant, Index)>,
@@ -22,7 +23,8 @@ impl Schedule {
         Schedule { ttl, slots: VecDeque::new(), last: 0 }
     }
 
-    /// Notes at a tick of the grid that keys were deleted up to this index; returns the index to reap up to, if any is due.
+    /// Records that keys were deleted up to index `deleted`. Returns the index to reap up to, if
+    /// one is due.
     fn tick(&mut self, now: Instant, deleted: Index) -> Option<Index> {
         if deleted > self.last {
             self.last = deleted;
@@ -37,7 +39,7 @@ impl Schedule {
     }
 }
 
-/// Reaps tombstones when their time is over; runs while this server leads.
+/// Leader task: reaps expired tombstones.
 pub(super) async fn collect(server: Server) {
     let config = server.config();
     let mut schedule = Schedule::new(config.tombstone_ttl);

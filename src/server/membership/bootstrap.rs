@@ -13,16 +13,16 @@ use tribune_rpc::CallError;
 use tribune_rpc::method::StatusPeers;
 use tribune_types::requests::DcRequest;
 
-/// How often the others are asked whether there is a cluster already, and the pause after the first time; it doubles.
+/// Attempts and initial backoff for querying a server's Raft peers. The backoff doubles.
 const ASK: (u32, Duration) = (6, Duration::from_secs(1));
-/// Longest wait for an answer.
+/// Timeout for that query.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Pause before a round is repeated that failed for no fault of the members' list.
+/// Delay before retrying a round that failed for a reason other than the member list.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Time that a server gives each one whose turn comes before its own.
+/// How long a server waits for each server ahead of it to bootstrap the cluster.
 const TURN: Duration = Duration::from_secs(10);
 
-/// Time after which it is said again what is waited for.
+/// Interval at which the reason for waiting is logged again.
 const REMIND: Duration = Duration::from_secs(30);
 
 /// How long a server with `bootstrap` and join addresses looks for an existing cluster.
@@ -38,23 +38,24 @@ const DISCOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Why there is no cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Obstacle {
-    /// Servers are missing.
+    /// Too few servers are known.
     Few(String),
-    /// Servers do not fit together: nothing happens until somebody changes their configuration.
+    /// The servers' settings conflict, and an operator must change them.
     Conflict(String),
 }
 
-/// What a look at the members came to.
+/// The outcome of one bootstrap attempt.
 enum Round {
-    /// There is a cluster, or there will be one without our doing.
+    /// A cluster exists, or another server will create it.
     Over,
-    /// The members must change first.
+    /// The member list must change first.
     Wait(Obstacle),
-    /// Another server's turn comes first, or one did not answer; ours comes after this time.
+    /// Retry after this delay, because another server goes first or one did not respond.
     Later(Duration),
 }
 
-/// Waits until enough servers are there and forms the cluster with them, unless there is one. Ends when there is.
+/// Implements `bootstrap_expect`: waits for enough servers and bootstraps with them. Returns once a
+/// cluster exists.
 pub(crate) async fn expect(server: Server) {
     let mut changes = server.members().changes();
     let mut waited = Duration::ZERO;
@@ -173,7 +174,8 @@ fn peer(member: &Member, voter: bool) -> Option<Peer> {
     Some(Peer { id: member.id.clone(), address: member.server_address()?.to_string(), voter })
 }
 
-/// Logs what is waited for when that has changed, and from time to time; returns the time until then.
+/// Logs the blocker if it has changed or a reminder is due. Returns the time until the next
+/// reminder.
 fn say(obstacle: Obstacle, said: &mut Option<(Obstacle, Instant)>, now: Instant) -> Duration {
     if let Some((before, at)) = said
         && *before == obstacle
@@ -190,7 +192,7 @@ fn say(obstacle: Obstacle, said: &mut Option<(Obstacle, Instant)>, now: Instant)
 }
 
 async fn sleep_or_change(changes: &mut watch::Receiver<u64>, pause: Duration) {
-    // a list that cannot change any more is looked at by the clock
+    // If the member list can no longer change, wait for the timeout.
     let _ = timeout(pause, async {
         if changes.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -228,7 +230,8 @@ async fn round(server: &Server, waited: Duration) -> Round {
             None => return Round::Later(AGAIN),
         }
     }
-    // One forms the cluster: two that see different servers at this moment would form different ones.
+    // Only one server bootstraps, because two with different member lists would create different
+    // clusters.
     let turn = voters.iter().filter(|member| member.id < config.node_id).count() as u32;
     if waited < TURN * turn {
         return Round::Later(TURN * turn - waited);
@@ -243,7 +246,7 @@ fn votes(member: &Member) -> bool {
     member.server.as_ref().is_some_and(|details| !details.non_voter)
 }
 
-/// Says how many servers are there and what brings the others.
+/// Returns a message that lists the known servers and explains how to join the rest.
 fn missing(voters: &[&Arc<Member>], expected: u32) -> String {
     let names: Vec<&str> = voters.iter().map(|member| member.name.as_str()).collect();
     format!(
@@ -253,10 +256,10 @@ fn missing(voters: &[&Arc<Member>], expected: u32) -> String {
     )
 }
 
-/// The living servers, for one that expects so many.
+/// Returns the live servers among `members`.
 ///
 /// # Errors
-/// One of them forbids to go on; the text says why.
+/// Returns an error if a server is in bootstrap mode or has a conflicting `bootstrap_expect`.
 fn gathered(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Arc<Member>>, String> {
     let mut servers = Vec::new();
     for member in members {
@@ -279,7 +282,7 @@ fn gathered(members: Vec<Arc<Member>>, expected: u32) -> Result<Vec<Arc<Member>>
     Ok(servers)
 }
 
-/// Whether a server belongs to a cluster; `None` when it does not answer.
+/// Returns whether a server belongs to a cluster, or `None` if it does not respond.
 async fn has_peers(server: &Server, member: &Member) -> Option<bool> {
     let (tries, mut pause) = ASK;
     for attempt in 1..=tries {
@@ -354,8 +357,8 @@ mod tests {
         let few = |text: &str| Obstacle::Few(text.to_owned());
         let (mut said, start) = (None, Instant::now());
         assert_eq!(say(few("1 of 3"), &mut said, start), REMIND);
-        assert_eq!(say(few("1 of 3"), &mut said, start + REMIND / 3), REMIND * 2 / 3, "said already");
-        assert_eq!(say(few("2 of 3"), &mut said, start + REMIND / 2), REMIND, "news");
-        assert_eq!(say(few("2 of 3"), &mut said, start + REMIND * 2), REMIND, "time to say it again");
+        assert_eq!(say(few("1 of 3"), &mut said, start + REMIND / 3), REMIND * 2 / 3, "already logged");
+        assert_eq!(say(few("2 of 3"), &mut said, start + REMIND / 2), REMIND, "changed");
+        assert_eq!(say(few("2 of 3"), &mut said, start + REMIND * 2), REMIND, "reminder is due");
     }
 }

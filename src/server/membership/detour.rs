@@ -1,5 +1,5 @@
-//! Servers of other datacenters behind mesh gateways (`spec/rpc.md` 14): how the pool of all servers gets there, and what is known
-//! of the gateways.
+//! WAN federation through mesh gateways (`spec/rpc.md` 14): the transport of the WAN pool, and
+//! tracking of gateway addresses.
 
 use crate::Server;
 use futures::future::BoxFuture;
@@ -12,7 +12,7 @@ use tribune_tls::{GOSSIP_PACKETS, GOSSIP_STREAM};
 use tribune_types::CheckServiceNode;
 use tribune_types::wan::instance_place;
 
-/// The way of the WAN pool, whose members are named `<node>.<datacenter>`.
+/// Carries WAN gossip through mesh gateways. WAN members are named `<node>.<datacenter>`.
 pub struct ThroughGateways(pub Arc<Gateways>);
 
 impl Detour for ThroughGateways {
@@ -33,7 +33,7 @@ impl Detour for ThroughGateways {
     }
 }
 
-/// Keeps the way to other datacenters like the federation states.
+/// Keeps the gateway addresses in sync with the federation states.
 pub(crate) async fn follow(server: Server, gateways: Arc<Gateways>) {
     loop {
         let (stated, watch) = server.store().read(|state, watch| stated(&server, state, watch));
@@ -49,7 +49,7 @@ pub(crate) async fn follow(server: Server, gateways: Arc<Gateways>) {
     }
 }
 
-/// What the federation states say of the gateways that servers use.
+/// Returns the local and primary gateway addresses from the federation states.
 fn stated(server: &Server, state: &Snapshot, watch: &mut WatchSet) -> GatewayAddresses {
     let mut addresses = |datacenter: &str, is_far: bool| {
         let known = state.federation_state(watch, datacenter).1;

@@ -11,39 +11,39 @@ use tribune_gossip::serf;
 /// The pools of a server.
 #[derive(Clone)]
 pub struct Gossip {
-    /// Who is in the datacenter.
+    /// The members of the local datacenter.
     pub members: Arc<dyn Members>,
-    /// The pool of the datacenter; none for a server that is alone.
+    /// The LAN pool, or `None` for a standalone server.
     pub lan: Option<Pool>,
-    /// The pool of all servers of all datacenters.
+    /// The WAN pool, which contains the servers of all datacenters.
     pub wan: Option<Pool>,
 }
 
 impl Gossip {
-    /// No pools: this list is all there is.
+    /// Creates a fixed membership without gossip pools.
     pub fn alone(members: Arc<dyn Members>) -> Gossip {
         Gossip { members, lan: None, wan: None }
     }
 
-    /// The pools of a server in this datacenter.
+    /// Creates a membership backed by these pools.
     pub fn pools(datacenter: &str, lan: Pool, wan: Option<Pool>) -> Gossip {
         Gossip { members: Arc::new(GossipMembers::new(datacenter, lan.clone())), lan: Some(lan), wan }
     }
 }
 
-/// A member as gossip has it, and what we made of it.
+/// A Serf member and its parsed form.
 type Translated = (Arc<serf::Member>, Option<Arc<Member>>);
 
 /// The members of a pool that belong to one datacenter.
 pub struct GossipMembers {
     datacenter: String,
     pool: Pool,
-    /// By name in the pool. Unchanged members are translated once.
+    /// Parsed members by name, cached so that unchanged ones are not parsed again.
     known: Mutex<HashMap<String, Translated>>,
 }
 
 impl GossipMembers {
-    /// The members of this datacenter in the pool.
+    /// Creates a view of the pool's members in `datacenter`.
     pub fn new(datacenter: &str, pool: Pool) -> GossipMembers {
         GossipMembers { datacenter: datacenter.to_owned(), pool, known: Mutex::default() }
     }

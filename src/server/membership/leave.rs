@@ -1,4 +1,4 @@
-//! The end of a server: a graceful leave (`spec/semantics.md` 12.5) and the shutdown.
+//! Graceful leave (`spec/semantics.md` 12.5) and shutdown of a server.
 
 use crate::Server;
 use futures::future::BoxFuture;
@@ -8,18 +8,18 @@ use tribune_rpc::method::StatusPeers;
 use tribune_types::Result;
 use tribune_types::requests::DcRequest;
 
-/// How long a server that left waits until the others have taken it out of the configuration, and the pause between looks.
+/// Timeout and poll interval for a leaving server's removal from the Raft configuration.
 const REMOVAL: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(100));
 
-/// How long a server that stops waits for the end of the connections to its port.
+/// How long shutdown waits for RPC connections to close.
 const PORT_END: Duration = Duration::from_secs(1);
 
 impl Server {
-    /// Leaves the cluster gracefully: hands the leadership over, says goodbye in both gossip pools, goes on answering for a
-    /// while, and waits until the others have removed it.
+    /// Leaves the cluster gracefully: transfers leadership, leaves both gossip pools, drains RPC
+    /// traffic, and waits to be removed from Raft.
     ///
     /// # Errors
-    /// What prevented it; the caller stops anyway.
+    /// Returns an error if the leave fails. The caller shuts down regardless.
     pub fn leave(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             tracing::info!(target: "agent.server", "server starting leave");
@@ -47,8 +47,8 @@ impl Server {
         })
     }
 
-    /// The leader of a cluster with other voters makes one of them leader, or removes itself. A server that can do neither
-    /// leaves all the same.
+    /// If this server leads a cluster with other voters, transfers leadership or else removes
+    /// itself from Raft. The leave continues even if both fail.
     async fn hand_over(&self) {
         let voters = self.raft().configuration().1.iter().filter(|peer| peer.voter).count();
         if voters < 2 || !self.raft().is_leader() {
@@ -72,8 +72,8 @@ impl Server {
         }
     }
 
-    /// Waits until the configuration does not list this server any more. A removed server may never be sent the entry that
-    /// removes it, so the others are asked too.
+    /// Waits until this server is removed from the Raft configuration. It may never receive the
+    /// entry that removes it, so it also queries the other servers.
     async fn await_removal(&self) {
         let (limit, pause) = REMOVAL;
         let deadline = Instant::now() + limit;
@@ -87,7 +87,7 @@ impl Server {
         tracing::warn!(target: "agent.server", "failed to leave Raft configuration gracefully, timeout");
     }
 
-    /// Another server has a configuration without this one.
+    /// Returns true if another server's Raft configuration lacks this server.
     async fn is_removed(&self) -> bool {
         let own = self.config().address.to_string();
         let servers = self.inner.directory.servers();
@@ -99,14 +99,14 @@ impl Server {
         futures::future::join_all(asked).await.into_iter().flatten().any(|peers| lists_others(&peers))
     }
 
-    /// Stops all duties and raft; the state on disk is complete when it returns.
+    /// Stops all tasks and Raft. The state on disk is complete when this returns.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // first, so that callers see a connection that broke, and ask others what they may ask again: what calls would answer
-            // that end with the rest of this server looks like the word of another one
+            // Close the RPC port first, so that callers see a broken connection and retry elsewhere
+            // where that is safe. An error caused by the shutdown would look like a real response.
             self.inner.stop_port.send_replace(true);
             if timeout(PORT_END, self.inner.stop_port.closed()).await.is_err() {
-                tracing::warn!(target: "agent.server", "connections to the server port are still open");
+                tracing::warn!(target: "agent.server", "RPC connections are still open at shutdown");
             }
             self.inner.leaving.send_replace(true);
             self.inner.stopping.send_replace(true);

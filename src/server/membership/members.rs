@@ -1,4 +1,5 @@
-//! Who is in the datacenter, as the leader sees it. Gossip implements [`Members`]; a lone server lists itself.
+//! The members of a datacenter. Gossip implements [`Members`]; a standalone server lists only
+//! itself.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -19,35 +20,36 @@ pub struct Member {
     pub address: IpAddr,
     /// Status.
     pub status: MemberStatus,
-    /// Version of its agent.
+    /// Agent version.
     pub version: String,
     /// Set for servers.
     pub server: Option<ServerDetails>,
 }
 
-/// What a server announces about itself (`spec/semantics.md` 13.2, `spec/gossip.md` 6.2).
+/// The server attributes in a member's gossip tags (`spec/semantics.md` 13.2, `spec/gossip.md`
+/// 6.2).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerDetails {
-    /// Server port.
+    /// RPC port.
     pub port: u16,
-    /// Metadata of its `consul` service row.
+    /// Metadata of the server's `consul` service.
     pub meta: BTreeMap<String, String>,
-    /// It may elect itself.
+    /// Whether the server is in bootstrap mode.
     pub bootstrap: bool,
-    /// Number of servers that it expects for the first election; 0 for none.
+    /// The server's `bootstrap_expect`; 0 if unset.
     pub expect: u32,
-    /// It never votes.
+    /// Whether the server is a non-voter.
     pub non_voter: bool,
     /// Port of its WAN pool, if it has one.
     pub wan_join_port: Option<u16>,
 }
 
-/// Separates the node name from the datacenter in names of the WAN pool; a datacenter has no dot in its name.
+/// Strips the `.<datacenter>` suffix from a WAN member name.
 fn short_name<'a>(name: &'a str, datacenter: &str) -> &'a str {
     name.strip_suffix(datacenter).and_then(|name| name.strip_suffix('.')).unwrap_or(name)
 }
 
-/// The first three numbers of a build tag, `1.21.4` of `1.21.4:9e7a5a6b`.
+/// Extracts the version from a build tag, such as `1.21.4` from `1.21.4:9e7a5a6b`.
 fn version_of(build: &str) -> Option<String> {
     let starts = build.char_indices().filter(|(_, letter)| letter.is_ascii_digit()).map(|(at, _)| at);
     for start in starts {
@@ -67,7 +69,7 @@ fn version_of(build: &str) -> Option<String> {
 }
 
 impl Member {
-    /// A member as gossip knows it; none while its status is not known.
+    /// Converts a Serf member. Returns `None` if its status is unknown.
     pub fn from_gossip(member: &serf::Member) -> Option<Member> {
         if member.status == MemberStatus::None {
             return None;
@@ -87,14 +89,14 @@ impl Member {
         })
     }
 
-    /// Address of its server port, if it is a server.
+    /// Returns the member's RPC address, if it is a server.
     pub fn server_address(&self) -> Option<SocketAddr> {
         self.server.as_ref().map(|server| SocketAddr::new(self.address, server.port))
     }
 }
 
 impl ServerDetails {
-    /// What a member's tags say about the server that it is; `None` for a client and for tags that make no sense
+    /// Parses a member's server tags. Returns `None` for a client or for invalid tags
     /// (`spec/gossip.md` 6.3).
     pub fn from_gossip(member: &serf::Member) -> Option<ServerDetails> {
         let tags = &member.tags;
@@ -102,7 +104,7 @@ impl ServerDetails {
             return None;
         }
         let number = |name: &str| tags.get(name).map(|text| text.parse::<u32>().ok());
-        // absent is fine, but what is there must be a number
+        // An optional tag may be absent, but must be a number if present.
         let optional = |name: &str| number(name).map_or(Some(0), |parsed| parsed);
         let port = u16::try_from(number("port")??).ok()?;
         number("vsn")??;
@@ -149,7 +151,7 @@ impl ServerDetails {
     }
 }
 
-/// The list of members and its changes.
+/// A source of the member list and of notifications about changes.
 pub trait Members: Send + Sync + 'static {
     /// All members of this datacenter. An unchanged member is the same `Arc` as before.
     fn list(&self) -> Vec<Arc<Member>>;
@@ -157,7 +159,7 @@ pub trait Members: Send + Sync + 'static {
     fn changes(&self) -> watch::Receiver<u64>;
 }
 
-/// A list that its owner sets: a lone server, or a test.
+/// A member list that is set explicitly, for standalone servers and tests.
 pub struct StaticMembers {
     members: parking_lot::RwLock<Vec<Arc<Member>>>,
     changed: watch::Sender<u64>,

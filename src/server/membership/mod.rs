@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, from the first election to a graceful leave.
+//! Cluster membership: bootstrap, gossip members, WAN flooding and graceful leave.
 
 pub mod bootstrap;
 pub mod cluster_tag;

@@ -1,4 +1,4 @@
-//! Brings the servers of the datacenter into the WAN pool, so that joining one of them to it suffices
+//! Flood-joins the local servers to the WAN pool, so that joining one of them is enough
 //! (`spec/gossip.md` 6.5).
 
 use crate::Server;
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use tribune_gossip::MemberStatus;
 use tribune_gossip::pool::Pool;
 
-/// Joins servers that are missing in the WAN pool, now, when the members change and from time to time.
+/// Joins the servers that are missing from the WAN pool, on membership changes and periodically.
 pub(crate) async fn flood(server: Server, wan: Pool) {
     let mut changes = server.members().changes();
     loop {
@@ -34,7 +34,7 @@ pub(crate) async fn flood(server: Server, wan: Pool) {
     }
 }
 
-/// What to join: `<node>.<dc>/<ip>:<port>` of every living server that the WAN pool does not know.
+/// Returns `<node>.<dc>/<ip>:<port>` for each live server that is not in the WAN pool.
 fn missing(server: &Server, wan: &Pool) -> Vec<String> {
     let datacenter = &server.config().datacenter;
     let members = wan.members();

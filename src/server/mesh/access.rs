@@ -1,16 +1,16 @@
-//! Who may see and who may change entries (`spec/mesh.md` 1).
+//! ACL checks for config entries (`spec/mesh.md` 1).
 
 use tribune_acl::{Access, Authorizer, Resource};
 use tribune_mesh::set::related_services;
 use tribune_mesh::{ConfigEntry, Kind};
 use tribune_types::{Error, Result};
 
-/// Refuses who may not see an entry.
+/// Checks that the caller may read a config entry.
 pub fn check_read(who: &Authorizer, kind: Kind, name: &str) -> Result<()> {
     match kind {
         Kind::ProxyDefaults | Kind::MeshDefaults => Ok(()),
         Kind::ServiceIntentions => who.check(Resource::Intention, Access::Read, name),
-        // services check tokens with what stands there
+        // Services need the provider's settings to verify JWTs.
         Kind::JwtProvider if who.allows_any(Resource::Service, Access::Write) => Ok(()),
         Kind::JwtProvider
         | Kind::ExportedServices
@@ -30,7 +30,8 @@ pub fn check_read(who: &Authorizer, kind: Kind, name: &str) -> Result<()> {
     }
 }
 
-/// Refuses who may not write or remove an entry. Who leads requests to other services must be able to see those.
+/// Checks that the caller may write or delete a config entry. Routing to other services also
+/// requires read access to them.
 pub fn check_write(who: &Authorizer, entry: &ConfigEntry) -> Result<()> {
     let name = entry.name();
     match entry.kind() {

@@ -21,7 +21,7 @@ use tribune_types::{Error, Result};
 static APPLY: Sample = Sample::new("config_entry.apply");
 static DELETE: Sample = Sample::new("config_entry.delete");
 
-/// The kinds of Consul 1.8, whose servers do not say which they know.
+/// The kinds known to Consul 1.8, whose servers do not list the kinds that they support.
 const OLDEST: [Kind; 7] = [
     Kind::ServiceDefaults,
     Kind::ProxyDefaults,
@@ -32,12 +32,13 @@ const OLDEST: [Kind; 7] = [
     Kind::TerminatingGateway,
 ];
 
-/// What peers may use is not written by accident for another datacenter.
+/// Returns false for `exported-services`, so that services are never exported from another
+/// datacenter by accident.
 fn goes_to_primary(args: &ConfigEntryRequest) -> bool {
     args.entry.kind() != Kind::ExportedServices
 }
 
-/// Refuses what this datacenter or this configuration does not take.
+/// Checks that this is the primary datacenter and, for intentions, that Connect is enabled.
 fn check_place(server: &Server, kind: Kind) -> Result<()> {
     if !server.acl().is_primary() {
         return Err(Error::new(
@@ -137,7 +138,7 @@ impl ReadEndpoint for ConfigEntryGet {
     }
 }
 
-/// A row of service defaults, for filters.
+/// Lets filter expressions borrow a config entry as `ServiceDefaults`.
 struct Defaults(Arc<ConfigEntry>);
 
 impl Borrow<ServiceDefaults> for Defaults {

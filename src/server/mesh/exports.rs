@@ -1,4 +1,4 @@
-//! `ConfigEntry.ResolvedExportedServices`: the services that other clusters may use (`spec/mesh.md` 16.6).
+//! `ConfigEntry.ResolvedExportedServices`: the services exported to peers (`spec/mesh.md` 16.6).
 
 use crate::endpoints::catalog::at;
 use crate::{ReadContext, ReadEndpoint};
@@ -15,11 +15,11 @@ use tribune_types::requests::DcRequest;
 use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{Index, Result};
 
-/// The only name of the entry.
+/// The only valid name of an `exported-services` entry.
 const DEFAULT: &str = "default";
 
-/// Services by their folded names: the name, and the peers that may use it. Who exports everything exports what there is; what is
-/// said about one service besides is added to that.
+/// Returns the name and consuming peers of each exported service, keyed by case-folded name. A
+/// wildcard expands to all registered services, and explicit exports add to it.
 pub(crate) fn exported(
     state: &Snapshot,
     watch: &mut WatchSet,

@@ -1,4 +1,5 @@
-//! What is behind gateways: `Catalog.GatewayServices`, and what the UI and agents with gateways ask (`spec/mesh.md` 14).
+//! Services linked to gateways: `Catalog.GatewayServices`, and the related queries of the UI and of
+//! gateway proxies (`spec/mesh.md` 14).
 
 use crate::endpoints::catalog::at;
 use crate::endpoints::health::may_see_instance;
@@ -13,12 +14,12 @@ use tribune_types::mesh::*;
 use tribune_types::requests::{DcRequest, IndexedCheckServiceNodes, ServiceRequest};
 use tribune_types::{Error, Index, Result};
 
-/// A service behind a gateway is seen by who may see both.
+/// Returns true if the caller may read both the gateway and the linked service.
 pub(crate) fn may_see_link(who: &Authorizer, row: &GatewayService) -> bool {
     [&row.gateway, &row.service].iter().all(|service| who.allows(Resource::Service, Access::Read, &service.name))
 }
 
-/// The services behind a gateway that the caller may see.
+/// Returns the services linked to a gateway, filtered by ACLs.
 fn behind(cx: &mut ReadContext<'_>, gateway: &str) -> Result<(Index, Vec<GatewayService>)> {
     if gateway.is_empty() {
         return Err(Error::new("Must provide gateway name"));
@@ -76,7 +77,7 @@ impl ReadEndpoint for InternalServiceGateways {
 }
 
 impl ReadEndpoint for InternalGatewayIntentions {
-    /// Intentions about calls of the services behind a gateway, each once.
+    /// Lists the intentions whose destination is linked to the gateway, without duplicates.
     fn read(cx: &mut ReadContext<'_>, args: &IntentionQueryRequest) -> Result<IndexedIntentions> {
         cx.server.ca_settings()?;
         let names = args.matching.as_ref().map(|matching| matching.entries.as_slice()).unwrap_or_default();

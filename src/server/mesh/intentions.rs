@@ -1,4 +1,5 @@
-//! `Intention.*` (`spec/mesh.md` 8): single sources of `service-intentions`. The older endpoints give them ids.
+//! `Intention.*` (`spec/mesh.md` 8). An intention is one source of a `service-intentions` entry;
+//! the legacy endpoints also give it an ID.
 
 use super::{refused, stored};
 use crate::endpoints::catalog::at;
@@ -23,16 +24,16 @@ static APPLY: Sample = Sample::new("intention.apply");
 /// Maximum number of names in one `Intention.Match` request. Matching by source scans all intentions for each name.
 const MAX_MATCH_NAMES: usize = 256;
 
-/// Where intentions are kept, in the reference's word.
+/// Consul's `DataOrigin` value for intentions stored in config entries.
 const ORIGIN: &str = "config";
 
-/// Who may see one of the two services may see what is decided about them.
+/// Returns true if the caller may read intentions of the source or the destination.
 pub(super) fn may_see(who: &Authorizer, intention: &Intention) -> bool {
     let sees = |name: &str| !name.is_empty() && who.allows(Resource::Intention, Access::Read, name);
     (intention.source_peer.is_empty() && sees(&intention.source_name)) || sees(&intention.destination_name)
 }
 
-/// The service that is called decides; others are not told what is lacking.
+/// Requires `intention:write` on the destination. The error does not name the missing permission.
 fn check_write(who: &Authorizer, destination: &str) -> Result<()> {
     match !destination.is_empty() && who.allows(Resource::Intention, Access::Write, destination) {
         true => Ok(()),
@@ -40,7 +41,7 @@ fn check_write(who: &Authorizer, destination: &str) -> Result<()> {
     }
 }
 
-/// Refuses an id that none can be.
+/// Validates that an intention ID is a UUID.
 fn check_id(id: &str) -> Result<()> {
     let why = match check_uuid(id) {
         Ok(()) => return Ok(()),
@@ -50,7 +51,7 @@ fn check_id(id: &str) -> Result<()> {
     Err(Error::new(format!("failed config entry lookup: index error: {why}")))
 }
 
-/// The stored intention with an id, if the caller may change it.
+/// Looks up an intention by ID and checks that the caller may modify it.
 fn with_id(server: &Server, who: &Authorizer, id: &str, what: &str) -> Result<Intention> {
     check_id(id).map_err(|error| error.prefixed("Intention lookup failed: "))?;
     let found = server.store().snapshot().intention(&mut WatchSet::none(), id).1;
@@ -59,7 +60,8 @@ fn with_id(server: &Server, who: &Authorizer, id: &str, what: &str) -> Result<In
     Ok(found)
 }
 
-/// An id that no intention has: the state machine must not roll dice.
+/// Generates an unused intention ID. This happens before the Raft apply because the FSM must be
+/// deterministic.
 fn fresh_id(server: &Server) -> String {
     let state = server.store().snapshot();
     loop {
@@ -74,7 +76,8 @@ fn named(name: &str) -> ServiceName {
     ServiceName { name: name.to_owned() }
 }
 
-/// What the log gets for a request, and the id that the caller is told; none when there is nothing to do.
+/// Validates and authorizes a request and builds its Raft mutation. Returns `None` if there is
+/// nothing to do.
 fn mutation(server: &Server, who: &Authorizer, op: IntentionOp, mut asked: Intention) -> Result<Option<Mutation>> {
     if asked.source_type.is_empty() {
         asked.source_type = CONSUL.into();
@@ -129,7 +132,7 @@ fn mutation(server: &Server, who: &Authorizer, op: IntentionOp, mut asked: Inten
     }
 }
 
-/// Metadata belongs to the whole entry: it may be sent back as it was read and not be changed here.
+/// Metadata belongs to the whole config entry, so a request must omit it or leave it unchanged.
 fn check_meta(server: &Server, asked: &Intention) -> Result<()> {
     if asked.meta.is_empty() {
         return Ok(());
@@ -278,7 +281,7 @@ impl Endpoint for IntentionCheck {
             let (_, found) = state.with_config_entries(&mut WatchSet::none(), |entries| {
                 deciding(entries, &asked.source_name, &asked.destination_name)
             });
-            // what is decided request by request is no yes
+            // An L7 intention is decided per request and does not count as allowed.
             let allowed = found.map_or_else(|| server.allows_by_default(), |found| found.action == "allow");
             Ok(IntentionQueryCheckResponse { allowed })
         })
@@ -286,7 +289,7 @@ impl Endpoint for IntentionCheck {
 }
 
 impl Server {
-    /// What is decided about calls that no intention is about.
+    /// Returns whether connections that match no intention are allowed.
     pub(crate) fn allows_by_default(&self) -> bool {
         let acl = self.acl();
         let policy = self.config().allow_without_intention;

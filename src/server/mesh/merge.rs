@@ -1,4 +1,5 @@
-//! `?merge-central-config`: registrations of proxies with what entries say where they are silent (`spec/mesh.md` 3).
+//! `?merge-central-config`: fills in unset fields of proxy registrations from config entries
+//! (`spec/mesh.md` 3).
 
 use crate::ReadContext;
 use std::sync::Arc;
@@ -9,11 +10,11 @@ use tribune_types::{CheckServiceNode, Index, NodeService, Result, ServiceNode};
 /// Central configuration that each proxy in a response may have without counting towards [`MAX_REPEATED_BYTES`], in bytes.
 const FREE_BYTES_PER_PROXY: usize = 32 << 10;
 
-/// A row with a registration.
+/// A result row that contains a service registration.
 pub(crate) trait Registered {
-    /// The registration, if it is one of a proxy.
+    /// Returns the registration if it is a proxy or gateway.
     fn proxy(&self) -> Option<NodeService>;
-    /// Takes over a completed one.
+    /// Replaces the registration with the merged one.
     fn complete(&mut self, service: NodeService);
 }
 
@@ -36,7 +37,7 @@ impl Registered for CheckServiceNode {
 }
 
 impl Registered for ServiceNode {
-    /// What decides about the proxy's settings; nothing else is changed.
+    /// Returns only the fields that merging needs. The others stay unchanged.
     fn proxy(&self) -> Option<NodeService> {
         (!self.service_kind.is_empty()).then(|| NodeService {
             kind: self.service_kind.clone(),
@@ -50,7 +51,8 @@ impl Registered for ServiceNode {
     }
 }
 
-/// Completes registrations, and moves the index of the answer to the last change of an entry.
+/// Merges central configuration into the rows, and raises `index` to the latest config entry
+/// change.
 pub(crate) fn complete<T: Registered>(cx: &mut ReadContext<'_>, index: &mut Index, rows: &mut [T]) -> Result<()> {
     let mut repeated_bytes = 0;
     for row in rows {

@@ -1,7 +1,8 @@
-//! `ConfigEntry.*`, `Intention.*`, `DiscoveryChain.Get` and what the UI asks beside them: the settings of the mesh, who may call
-//! whom, who does, and where requests go (`spec/mesh.md` 1 to 3, 8, 10, 14).
+//! Service mesh endpoints: config entries, intentions, discovery chains, gateways and service
+//! topology (`spec/mesh.md` 1 to 3, 8, 10, 14).
 //!
-//! Entries and intentions are written in the primary datacenter; the others have copies, which their leader keeps.
+//! Config entries and intentions are written in the primary datacenter, and the leaders of the
+//! other datacenters replicate them.
 
 mod access;
 mod chains;
@@ -42,17 +43,17 @@ pub(crate) async fn propose_checked(server: &Server, mut command: Command) -> Re
     proposal.await.map_err(failed)?
 }
 
-/// What is refused by the rules of entries.
+/// Wraps a config entry validation message in an error.
 fn refused(text: String) -> Error {
     Error::new(text)
 }
 
-/// The kind of this name.
+/// Parses a config entry kind.
 fn kind(name: &str) -> Result<Kind> {
     Kind::parse(name).map_err(refused)
 }
 
-/// What is stored of this kind and name.
+/// Returns the stored config entry with this kind and name.
 fn stored(server: &Server, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
     server.store().snapshot().config_entry(&mut WatchSet::none(), kind, name).1
 }

@@ -1,4 +1,5 @@
-//! `Internal.ServiceTopology` and `Internal.IntentionUpstreams`: the neighbours of a service (`spec/http-api.md` 3.15).
+//! `Internal.ServiceTopology` and `Internal.IntentionUpstreams`: the upstreams and downstreams of a
+//! service (`spec/http-api.md` 3.15).
 
 use crate::endpoints::catalog::at;
 use crate::endpoints::health::may_see_instance;
@@ -13,7 +14,7 @@ use tribune_types::requests::ServiceRequest;
 use tribune_types::service::CONNECT_PROXY;
 use tribune_types::{CheckServiceNode, Error, Index, Result};
 
-/// Ways into the mesh, which have neighbours as services have.
+/// Gateway kinds that have a topology, as services do.
 const WAYS_IN: [&str; 2] = ["ingress-gateway", "api-gateway"];
 
 /// Instances of a service and its proxies that the caller may see.
@@ -22,7 +23,8 @@ fn instances(cx: &mut ReadContext<'_>, index: &mut Index, name: &str) -> Vec<Che
     let (own, mut found) = cx.state.check_service_nodes(cx.watch, name, &[], &none);
     let (proxies, more) = cx.state.connect_check_service_nodes(cx.watch, name, &[], &none);
     *index = own.max(proxies).max(*index);
-    // native instances are found both ways; gateways that lead there are no neighbours
+    // Connect-native instances appear in both lists. Gateways that route to the service are
+    // excluded.
     let is_proxy = |row: &CheckServiceNode| is_same(&row.service.proxy.destination_service_name, name);
     found.extend(more.into_iter().filter(is_proxy));
     let all = cx.reads_all(Resource::Node) && cx.reads_all(Resource::Service);
@@ -30,7 +32,8 @@ fn instances(cx: &mut ReadContext<'_>, index: &mut Index, name: &str) -> Vec<Che
     found
 }
 
-/// What is shown of neighbours: their instances, and those without any through which others are reached.
+/// Returns the instances of the linked services, and the services to display: those with instances
+/// or a routing configuration.
 fn shown(
     cx: &mut ReadContext<'_>,
     index: &mut Index,
@@ -45,7 +48,7 @@ fn shown(
         if found.is_empty() {
             neighbour.source = Source::Routing;
         }
-        // proxies may write a name in other letters
+        // Proxies may use a different case, so take the service's own name.
         if let Some(own) = found.iter().find(|row| row.service.kind != CONNECT_PROXY) {
             neighbour.name.clone_from(&own.service.service);
         }
@@ -96,7 +99,7 @@ impl ReadEndpoint for InternalServiceTopology {
 }
 
 impl ReadEndpoint for InternalIntentionUpstreams {
-    /// What a transparent proxy of a service may call.
+    /// Lists the services that a transparent proxy for this service may call.
     fn read(cx: &mut ReadContext<'_>, args: &ServiceRequest) -> Result<IndexedServiceList> {
         if args.service_name.is_empty() {
             return Err(Error::new("Must provide a service name"));

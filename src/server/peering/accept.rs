@@ -1,4 +1,4 @@
-//! What other clusters ask of this one on its gRPC port.
+//! The accepting side of a peering: secret exchange and stream setup on the gRPC port.
 
 use super::stream::{self, End, Side};
 use crate::Server;
@@ -15,13 +15,13 @@ use tribune_telemetry::limits;
 use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{Error, ErrorKind};
 
-/// Longest text that a stranger may send as an id or a secret.
+/// Maximum length of an ID or secret from an unauthenticated peer.
 const TEXT_LENGTH: usize = 256;
 
-/// Longest name of a datacenter.
+/// Maximum length of a datacenter name.
 const DATACENTER_LENGTH: usize = 128;
 
-/// Messages that wait to be sent.
+/// Capacity of the outgoing message queue.
 const QUEUE: usize = 16;
 
 fn refusal(error: Error) -> PeerError {
@@ -34,13 +34,14 @@ fn refusal(error: Error) -> PeerError {
     PeerError::new(reason, text)
 }
 
-/// Two secrets are the same; how long it takes does not tell how much of them is.
+/// Compares secrets in constant time. An empty stored secret never matches.
 fn is_same(kept: &str, given: &str) -> bool {
     !kept.is_empty() && kept.as_bytes().ct_eq(given.as_bytes()).into()
 }
 
 impl Server {
-    /// Lets strangers ask the leader only, and not too often.
+    /// Admits a request from an unauthenticated peer. It must be within the rate and size limits,
+    /// and this server must be the leader.
     fn admit_peer(&self, method: &str, texts: [&str; 2]) -> Result<(), PeerError> {
         if !self.config().peering {
             return Err(PeerError::new(PeerReason::Invalid, "peering is disabled"));
@@ -58,7 +59,7 @@ impl Server {
         }
     }
 
-    /// Where other clusters find the leader.
+    /// Returns the leader's gRPC TLS address.
     fn leader_for_peers(&self) -> Option<String> {
         let leader = self.raft().leader()?;
         let state = self.store().snapshot();
@@ -83,7 +84,8 @@ impl Server {
         }
     }
 
-    /// The peering of a stream, if its secret is the right one. A new secret takes the place of the old one.
+    /// Authenticates a stream and returns its peering. A pending secret is promoted to active on
+    /// first use.
     async fn check_open(&self, open: &Open) -> Result<Peering, PeerError> {
         let state = self.store().snapshot();
         let id = &open.peer_id;

@@ -1,5 +1,5 @@
-//! The certificate by which other clusters know the servers of this one: the built-in authority signs it, and the token names that
-//! authority. Every server has the key of the authority and signs its own.
+//! The server certificate presented to peers. The built-in CA signs it, and the peering token
+//! carries that CA's roots. Every server has the CA key and signs its own certificate.
 
 use crate::{Server, ca};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tribune_tls::x509::Parsed;
 use tribune_tls::{Identity, pem};
 use tribune_types::{Error, Timestamp};
 
-/// Pause after a failure, such as an authority that is not there yet.
+/// Delay before retrying after a failure, such as an uninitialized CA.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The part of its life after which a certificate is replaced.
+/// A certificate is renewed after its remaining lifetime divided by this.
 const RENEWAL: u32 = 3;
 
-/// Keeps the certificate in the TLS configuration; runs as long as the server.
+/// Issues and renews the certificate in the TLS configuration until the server stops.
 pub async fn keep(server: Server) {
     loop {
         let (made, watch) = server.store().read(|state, watch| {
@@ -30,17 +30,17 @@ pub async fn keep(server: Server) {
             Ok(life)
         });
         match installed {
-            // another root counts at once
+            // A root change triggers immediate renewal.
             Ok(life) => drop(timeout(life / RENEWAL, watch.changed()).await),
             Err(error) => {
-                tracing::debug!(target: "agent.server.peering", error = %error.text, "no certificate for other clusters yet");
+                tracing::debug!(target: "agent.server.peering", error = %error.text, "failed to issue the peering server certificate");
                 let _ = timeout(RETRY, watch.changed()).await;
             }
         }
     }
 }
 
-/// How long a certificate is still good.
+/// Returns the remaining lifetime of a certificate.
 fn life(identity: &Identity) -> Duration {
     let end = identity.cert.first().and_then(|cert| Parsed::of(cert).ok()).map_or(0, |cert| cert.not_after);
     Duration::from_secs(u64::try_from(end - Timestamp::now().unix()).unwrap_or(0)).max(RETRY)

@@ -1,4 +1,5 @@
-//! What the leader does for peerings: it dials the clusters whose tokens were used here, and removes what is marked.
+//! Peering leader task: dials the peers whose tokens were used here, and deletes peerings that are
+//! marked for deletion.
 
 use super::stream::{self, End, Side};
 use crate::Server;
@@ -14,25 +15,26 @@ use tribune_rpc::peerstream::messages::{Open, Payload, ReplicationMessage};
 use tribune_rpc::peerstream::{PeerClient, PeerError, PeerReason};
 use tribune_state::Command;
 
-/// Messages that wait to be sent.
+/// Capacity of the outgoing message queue.
 const QUEUE: usize = 16;
 
-/// Pauses between attempts at a server that does not lead: an election is over soon.
+/// Backoff range after reaching a server that is not the leader. It is short because elections end
+/// quickly.
 const FAST: [Duration; 2] = [Duration::from_millis(8), Duration::from_millis(8192)];
 
-/// Pauses between attempts after other failures.
+/// Backoff range after other failures.
 const SLOW: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(64)];
 
-/// How long the other cluster may take to hear that a peering is over.
+/// How long to wait for the peer to learn that a peering was deleted.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// Pause before a removal that failed is tried again.
+/// Delay before retrying a failed deletion.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Most leaders that are asked one after the other.
+/// Maximum number of servers tried in a secret exchange, including leader redirects.
 const REDIRECTS: usize = 8;
 
-/// Dials and removes; runs while this server leads.
+/// Leader task: dials peers and deletes marked peerings.
 pub async fn run(server: Server) {
     if !server.config().peering {
         return std::future::pending().await;
@@ -43,7 +45,7 @@ pub async fn run(server: Server) {
     loop {
         let ((_, rows), watch) = server.store().read(|state, watch| state.peerings(watch));
         server.inner.peers.keep(&rows);
-        // a row that is marked keeps its connection until the other cluster has heard of it
+        // A peering marked for deletion keeps its stream until the peer has been notified.
         dialing.retain(|id, task| {
             let wanted = rows.iter().any(|row| row.id == *id && row.state() != PeeringState::Terminated);
             if !wanted {
@@ -65,7 +67,7 @@ pub async fn run(server: Server) {
     }
 }
 
-/// The connections are known to the leader alone.
+/// Clears the stream status when leadership ends.
 struct Forget<'a>(&'a Server);
 
 impl Drop for Forget<'_> {
@@ -74,7 +76,7 @@ impl Drop for Forget<'_> {
     }
 }
 
-/// Removes a peering, once the other cluster knows or cannot be told.
+/// Deletes a peering once the peer has been notified or the wait times out.
 async fn remove(server: &Server, row: &Peering) {
     let _ = tokio::time::timeout(FAREWELL, server.inner.peers.of(&row.id).closed()).await;
     while let Err(error) = server.apply(Command::PeeringDelete(row.id.clone()), "").await {
@@ -89,17 +91,17 @@ async fn client(peering: &Peering, address: &str) -> Result<PeerClient, PeerErro
     PeerClient::connect(address, &peering.peer_ca_pems, &peering.peer_server_name).await
 }
 
-/// The addresses of a cluster in any order, so that not everybody begins with the same server.
+/// Returns the peer's addresses in random order, to spread the load over its servers.
 fn shuffled(peering: &Peering) -> Vec<String> {
     let mut addresses = peering.addresses().to_vec();
     addresses.shuffle(&mut tribune_env::rng());
     addresses
 }
 
-/// Gives the secret of a token for one of connections.
+/// Exchanges the establishment secret for a stream secret.
 ///
 /// # Errors
-/// The refusal, or why no server could be asked.
+/// Returns an error if the peer rejects the secret or none of its servers is reachable.
 pub async fn exchange(peering: &Peering, establishment: &str) -> Result<String, PeerError> {
     let mut addresses = shuffled(peering);
     addresses.reverse();
@@ -121,7 +123,7 @@ pub async fn exchange(peering: &Peering, establishment: &str) -> Result<String, 
     Err(last)
 }
 
-/// Keeps a stream to a cluster open until the peering is over.
+/// Keeps a stream to the peer open until the peering ends, reconnecting with backoff.
 async fn dial(server: Server, id: String) {
     let (mut fast, mut slow) = (FAST[0], SLOW[0]);
     let (mut leader, mut turn) = (None, 0);
@@ -149,7 +151,7 @@ async fn dial(server: Server, id: String) {
             }
             _ => {
                 let (peer, error) = (&peering.name, &error.text);
-                tracing::warn!(target: "agent.server.peering", %peer, %address, %error, "no connection to another cluster");
+                tracing::warn!(target: "agent.server.peering", %peer, %address, %error, "failed to connect to peer");
                 slow = (slow * 2).min(SLOW[1]);
                 slow / 2
             }
@@ -158,7 +160,7 @@ async fn dial(server: Server, id: String) {
     }
 }
 
-/// Opens a stream and takes part in it until it ends.
+/// Opens a stream and runs it until it ends.
 async fn connect(server: &Server, peering: &Peering, address: &str) -> Result<End, PeerError> {
     let secrets = server.store().snapshot().peering_secrets(&peering.id);
     let stream_secret = secrets.and_then(|secrets| Some(secrets.stream.as_ref()?.active.clone()));

@@ -1,4 +1,4 @@
-//! `Peering.*`: what operators ask (`spec/mesh.md` 16.1).
+//! `Peering.*`: the operator API for peerings (`spec/mesh.md` 16.1).
 
 use super::{own_roots, server_addresses};
 use crate::endpoints::catalog::at;
@@ -15,17 +15,17 @@ use tribune_state::{Command, WatchSet};
 use tribune_types::validate::meta_error;
 use tribune_types::{Error, ErrorKind, Result, Timestamp};
 
-/// How the refusal begins of a token that the other cluster does not accept.
+/// Prefix of the error for a peering token that the peer rejects.
 pub const REFUSED_TOKEN: &str = "a new peering token must be generated: ";
 
-/// Most addresses that a user gives.
+/// Maximum number of user-supplied addresses.
 const MAX_ADDRESSES: usize = 32;
 
-/// Most peerings: each keeps a connection open.
+/// Maximum number of peerings, each of which holds a connection open.
 const MAX_PEERINGS: usize = 256;
 
 impl Server {
-    /// Lets a change of a peering begin.
+    /// Authorizes and validates a change to a peering.
     async fn admit_peering(
         &self,
         token: &str,
@@ -45,13 +45,13 @@ impl Server {
         Ok(())
     }
 
-    /// The peering that a token is made for or used for: a known one goes on, with its id.
+    /// Returns the peering to generate or use a token for. An existing one is reused with its ID.
     fn peering_for(&self, name: &str, dials: bool, meta: Option<BTreeMap<String, String>>) -> Result<Peering> {
         let state = self.store().snapshot();
         let known = state.peering(&mut WatchSet::none(), name).1;
         let Some(known) = known else {
             if state.peerings(&mut WatchSet::none()).1.len() >= MAX_PEERINGS {
-                return Err(Error::new(format!("there are {MAX_PEERINGS} peerings, and no more can be made")));
+                return Err(Error::new(format!("cannot create more than {MAX_PEERINGS} peerings")));
             }
             let id = tribune_env::uuid().to_string();
             return Ok(Peering { id, name: name.to_owned(), meta: meta.unwrap_or_default(), ..Peering::default() });
@@ -118,7 +118,7 @@ impl Endpoint for PeeringGenerateToken {
     }
 }
 
-/// What an operator reads of a refusal of the other cluster.
+/// Converts a failed secret exchange into the error shown to the operator.
 fn refused(error: PeerError) -> Error {
     match error.reason {
         PeerReason::Denied => Error::of(ErrorKind::PermissionDenied, format!("{REFUSED_TOKEN}{}", error.text)),
@@ -129,7 +129,7 @@ fn refused(error: PeerError) -> Error {
 impl Endpoint for PeeringEstablish {
     const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
 
-    /// The peering is stored only when the other cluster has accepted the token: a failure leaves nothing behind.
+    /// Stores the peering only after the peer has accepted the token, so a failure leaves no state.
     fn serve(server: &Server, args: EstablishRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             server.admit_peering(&args.token, &args.peer_name, &args.partition, args.meta.as_ref()).await?;
@@ -164,7 +164,7 @@ impl Endpoint for PeeringEstablish {
 impl Endpoint for PeeringDelete {
     const ANSWERED_BY: AnsweredBy = AnsweredBy::LeaderAlways;
 
-    /// Marks the peering: the leader tells the other cluster before it is gone.
+    /// Marks the peering for deletion. The leader notifies the peer and then deletes it.
     fn serve(server: &Server, args: DeletePeeringRequest) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             server.peers()?;
@@ -189,7 +189,7 @@ impl ReadEndpoint for PeeringList {
                 (index, row.into_iter().collect())
             }
         };
-        // what is being removed is gone for those who ask
+        // Hide peerings that are being deleted.
         let rows = rows.iter().filter(|row| row.state() != PeeringState::Deleting);
         let links = &cx.server.inner.peers;
         let describe = |row: &Arc<Peering>| links.describe(row, cx.state.imported_services(&row.name));
@@ -204,7 +204,7 @@ impl ReadEndpoint for PeeringList {
         !args.name.is_empty() && reply.peerings.is_empty()
     }
 
-    /// The connections are no part of the state.
+    /// Stream status is not in the state store, so watches do not cover it.
     fn shareable(_args: &PeeringQuery) -> bool {
         false
     }

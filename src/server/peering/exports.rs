@@ -1,5 +1,5 @@
-//! What another cluster is told: the services that config entries let it use, with one check for each instance, and through which
-//! mesh gateways the proxies of those services are reached (`spec/mesh.md` 16.5).
+//! Computes what is sent to a peer: the exported services with one summary check per instance, and
+//! the mesh gateways through which their proxies are reached (`spec/mesh.md` 16.5).
 
 use super::{own_roots, server_addresses};
 use crate::Server;
@@ -18,15 +18,15 @@ use tribune_types::spiffe::{SpiffeId, Subject, peered_sni};
 use tribune_types::virtual_ip::TAGGED;
 use tribune_types::{CheckServiceNode, HealthCheck, Index, Node, NodeService};
 
-/// Names of the resources that there is one of.
+/// Names of the singleton resources.
 const LIST: &str = "exported-service-list";
 const ROOTS: &str = "roots";
 const ADDRESSES: &str = "server-addrs";
 
-/// What one cluster has been told so far.
+/// Tracks the resources sent to one peer.
 pub struct Exports {
     server: Server,
-    /// Name of that cluster in this one.
+    /// Local name of the peer.
     peer: String,
     told: BTreeMap<Item, Told>,
     hasher: RandomState,
@@ -34,18 +34,18 @@ pub struct Exports {
 }
 
 struct Told {
-    /// Of the bytes that were sent.
+    /// Hash of the bytes that were sent.
     hash: u64,
-    /// What they were made of.
+    /// Watches on the state that the resource was built from.
     watch: WatchSet,
 }
 
-/// Something that a cluster may have to be told.
+/// Identifies a resource that may be sent to a peer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Item {
     topic: Topic,
     name: String,
-    /// It is about the proxies of this service.
+    /// Set if the resource lists the proxies of this service.
     proxies_of: Option<String>,
 }
 
@@ -61,21 +61,21 @@ impl Item {
 }
 
 impl Exports {
-    /// Nothing has been told.
+    /// Creates a tracker for a stream on which nothing has been sent.
     pub fn new(server: Server, peer: &str) -> Exports {
         Exports { server, peer: peer.to_owned(), told: BTreeMap::new(), hasher: RandomState::new(), nonce: 0 }
     }
 
-    /// The services that the other cluster may use.
+    /// Returns the services exported to the peer.
     fn services(&self, state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
         services_for(state, watch, &self.peer).1
     }
 
-    /// Everything that the other cluster is to know of the topics that it asked for, with what tells of changes, and the names of
-    /// the services.
+    /// Returns the resources of the subscribed topics, a watch for changes to them, and the
+    /// exported service names.
     pub fn items(&mut self, topics: &BTreeSet<Topic>) -> (BTreeSet<Item>, WatchSet, Vec<String>) {
         let (services, watch) = self.server.store().read(|state, watch| {
-            // whatever changes in the catalog or in the roots may concern one of them
+            // Any change to the catalog or the CA roots may affect a resource.
             state.catalog_index(watch);
             state.ca_roots(watch);
             self.services(state, watch)
@@ -95,7 +95,7 @@ impl Exports {
         (items, watch, services)
     }
 
-    /// What is to be told of one of them, if it is something new.
+    /// Returns an update for `item`, or `None` if it is unchanged since it was last sent.
     pub fn news(&mut self, item: &Item) -> Option<Response> {
         let told = self.told.get(item);
         if told.is_some_and(|told| told.watch.is_current()) {
@@ -129,12 +129,13 @@ impl Exports {
         })
     }
 
-    /// The mesh gateways as proxies of a service: who calls it from outside reaches it through them. None if the service is not in
-    /// the mesh, or the authority is not there yet.
+    /// Presents the mesh gateways as the proxies of a service, because peers reach it through them.
+    /// The list is empty if the service is not in the mesh. Returns `None` if the CA is not
+    /// initialized.
     fn proxies(&self, state: &Snapshot, watch: &mut WatchSet, service: &str) -> Option<Vec<CheckServiceNode>> {
         let (_, endpoints) = state.connect_check_service_nodes(watch, service, &[], &MetaFilter::new());
         if endpoints.is_empty() {
-            // what was told before is taken back
+            // An empty list retracts what was sent before.
             return Some(Vec::new());
         }
         let domain = self.server.own_domain(state).ok()?;
@@ -171,14 +172,15 @@ impl Exports {
     }
 }
 
-/// The services that a peer may use.
+/// Returns the services exported to a peer.
 pub fn services_for(state: &Snapshot, watch: &mut WatchSet, peer: &str) -> (Index, Vec<String>) {
     let (index, all) = exported(state, watch);
     let to_peer = all.into_values().filter(|(name, peers)| peers.contains(peer) && name != CONSUL_SERVICE);
     (index, to_peer.map(|(name, _)| name).collect())
 }
 
-/// The services of this datacenter at which connections for one arrive: itself, unless its chain says something else.
+/// Returns the local services that receive a service's traffic: the targets of its discovery chain,
+/// or else the service itself.
 pub fn callees(state: &Snapshot, watch: &mut WatchSet, datacenter: &str, service: &str) -> (Index, BTreeSet<String>) {
     let request = Request { service: service.to_owned(), datacenter: datacenter.to_owned(), ..Request::default() };
     let chain = |entries: &dyn tribune_mesh::Entries| {
@@ -194,7 +196,7 @@ pub fn callees(state: &Snapshot, watch: &mut WatchSet, datacenter: &str, service
     (index, names)
 }
 
-/// The instances of a service, without what concerns only this cluster.
+/// Returns the instances of a service without their cluster-local fields.
 fn instances(state: &Snapshot, watch: &mut WatchSet, service: &str) -> Vec<CheckServiceNode> {
     let (_, rows) = state.check_service_nodes(watch, service, &[], &MetaFilter::new());
     let typical = rows.iter().filter(|row| row.service.kind.is_empty());
@@ -221,7 +223,7 @@ fn instances(state: &Snapshot, watch: &mut WatchSet, service: &str) -> Vec<Check
     stripped.collect()
 }
 
-/// An instance as another cluster sees it: one check sums up all others.
+/// Builds an exported instance, whose checks are replaced by one summary check.
 fn shown(row: &CheckServiceNode, service: NodeService) -> CheckServiceNode {
     let check = HealthCheck {
         node: row.node.node.clone(),
@@ -236,7 +238,7 @@ fn shown(row: &CheckServiceNode, service: NodeService) -> CheckServiceNode {
     CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks: vec![Arc::new(check)] }
 }
 
-/// The worst of some checks.
+/// Returns the worst status among the checks.
 fn overall(checks: &[Arc<HealthCheck>]) -> &'static str {
     if checks.iter().any(|check| check.is_maintenance()) {
         return "maintenance";

@@ -1,5 +1,5 @@
-//! What another cluster tells, held against what it may: names, numbers and sizes have bounds, and the state keeps it apart from
-//! everything else.
+//! Validates and stores the resources received from a peer. Names, counts and sizes are limited,
+//! and the state store keeps each peer's data separate.
 
 use crate::Server;
 use crate::leader::Pace;
@@ -19,16 +19,16 @@ use tribune_types::name::{folded, is_same};
 use tribune_types::service::{CONNECT_PROXY, PROXY_SUFFIX};
 use tribune_types::{CheckServiceNode, HealthCheck, Node, NodeService};
 
-/// Most services of one cluster, with their proxies.
+/// Maximum number of services per peer, including proxies.
 const SERVICES: usize = 8192;
 
-/// Most bytes that one cluster may have kept here, as it sent them.
+/// Maximum total size of a peer's services, as encoded on the wire.
 const BYTES: usize = 64 << 20;
 
-/// Changes that one cluster may make: one in this time, and so many at once. What comes faster waits.
+/// Rate limit for a peer's writes: interval and burst. Excess writes are delayed.
 const WRITE: (Duration, u32) = (Duration::from_millis(5), 2000);
 
-/// Most checks of an instance: there is one.
+/// Maximum number of checks per instance. A peer normally sends one.
 const CHECKS: usize = 64;
 
 /// Maximum size of the tags that the checks of one service copy from their instances, beyond the first check of each.
@@ -37,16 +37,16 @@ const MAX_COPIED_TAG_BYTES: usize = 4 << 20;
 /// Resources above this size are decoded off the runtime threads.
 const INLINE_BYTES: usize = 64 << 10;
 
-/// Most roots and addresses.
+/// Maximum number of roots, and of addresses.
 const ENTRIES: usize = 64;
 
-/// Longest name of a service, a node or an instance.
+/// Maximum length of a service, node or instance name.
 const NAME_LENGTH: usize = 512;
 
-/// Longest name of a trust domain, that of a host.
+/// Maximum length of a trust domain, which is a host name.
 const DOMAIN_LENGTH: usize = 253;
 
-/// What one cluster has told so far.
+/// Tracks the resources imported from one peer.
 pub struct Imports {
     server: Server,
     peering: Peering,
@@ -56,7 +56,7 @@ pub struct Imports {
     pace: Pace,
 }
 
-/// Refuses more than there may be.
+/// Returns an error if `found` exceeds the limit.
 fn within(what: &str, found: usize, most: usize) -> Result<(), String> {
     if found <= most {
         return Ok(());
@@ -65,7 +65,7 @@ fn within(what: &str, found: usize, most: usize) -> Result<(), String> {
     Err(format!("{found} {what}, more than {most}"))
 }
 
-/// Refuses what is no name of anything.
+/// Rejects names that are empty, too long or contain control characters.
 fn check_text(what: &str, name: &str) -> Result<(), String> {
     within("bytes of a name", name.len(), NAME_LENGTH)?;
     match name.is_empty() || name.chars().any(char::is_control) {
@@ -74,7 +74,7 @@ fn check_text(what: &str, name: &str) -> Result<(), String> {
     }
 }
 
-/// Refuses what is no name of a trust domain: rules are made with it.
+/// Validates a trust domain, which is later embedded in RBAC rules.
 fn check_domain(name: &str) -> Result<(), String> {
     within("bytes of a trust domain", name.len(), DOMAIN_LENGTH)?;
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
@@ -85,7 +85,7 @@ fn check_domain(name: &str) -> Result<(), String> {
 }
 
 impl Imports {
-    /// What is kept of a cluster counts, whatever its last connection was.
+    /// Creates a tracker. Data imported over earlier streams counts towards the limits.
     pub async fn new(server: Server, peering: Peering) -> Imports {
         let catalog = server.store().snapshot().of_peer(&mut WatchSet::none(), &peering.name);
         let names = catalog.service_names(&mut WatchSet::none()).1;
@@ -107,10 +107,10 @@ impl Imports {
         Imports { server, peering, kept, hasher: RandomState::new(), pace: Pace::new(WRITE.0, WRITE.1) }
     }
 
-    /// Takes up a resource.
+    /// Validates and stores a resource.
     ///
     /// # Errors
-    /// Why it is not taken up; the other cluster is told.
+    /// Returns the reason for rejecting it, which is sent to the peer in a NACK.
     pub async fn take(&mut self, response: &Response) -> Result<(), String> {
         let bytes = response.resource.as_ref().map_or(&[][..], |any| &any.value);
         let mark = (bytes.len(), self.hasher.hash_one(bytes));
@@ -166,7 +166,7 @@ impl Imports {
         self.apply(Command::Import(Box::new(request))).await
     }
 
-    /// Removes the services that are not among these, with their proxies.
+    /// Deletes the imported services that are not in `names`, along with their proxies.
     async fn services(&mut self, names: Vec<String>) -> Result<(), String> {
         within("services", names.len(), SERVICES)?;
         let listed: BTreeSet<String> = names.iter().map(|name| folded(name).into_owned()).collect();
@@ -181,10 +181,10 @@ impl Imports {
         Ok(())
     }
 
-    /// Changes the row of the peering, if there is anything to change.
+    /// Applies `change` to the stored peering and writes it if it differs.
     async fn update(&mut self, change: impl FnOnce(&mut Peering)) -> Result<(), String> {
         let stored = self.server.store().snapshot().peering_with_id(&self.peering.id);
-        let stored = stored.filter(|row| row.is_active()).ok_or("the peering is over")?;
+        let stored = stored.filter(|row| row.is_active()).ok_or("the peering has ended")?;
         let mut row = Peering::clone(&stored);
         change(&mut row);
         if row == *stored {
@@ -198,18 +198,19 @@ impl Imports {
         check_domain(&bundle.trust_domain)?;
         if bundle.root_pems.is_empty() || bundle.root_pems.iter().any(|pem| pem::certificates(pem.as_bytes()).is_err())
         {
-            return Err("the roots are no certificates".into());
+            return Err("the roots are not valid certificates".into());
         }
         if bundle.trust_domain.eq_ignore_ascii_case(&self.own_domain()?) {
-            return Err("these are the roots of another trust domain under the name of this one".into());
+            return Err("the peer claims the trust domain of this cluster".into());
         }
         let pems = bundle.root_pems.clone();
         let (exported_partition, peer_name) = (String::new(), self.peering.name.clone());
-        // whoever compares names of domains finds one however it was written
+        // Normalize the case, so that later comparisons match.
         let trust_domain = bundle.trust_domain.to_ascii_lowercase();
         let bundle = TrustBundle { peer_name, exported_partition, trust_domain, ..bundle };
         let known = self.server.store().snapshot().trust_bundles(&mut WatchSet::none()).1;
-        // one cluster may be a peer under two names, but nobody else may speak for its trust domain
+        // One cluster may be peered under two names, but no other cluster may claim its trust
+        // domain.
         let is_claimed = |row: &Arc<TrustBundle>| {
             row.peer_name != bundle.peer_name
                 && row.trust_domain.eq_ignore_ascii_case(&bundle.trust_domain)
@@ -271,7 +272,7 @@ fn node_bytes(node: &Node) -> usize {
     node.node.len() + node.address.len() + node.datacenter.len() + pairs.chain(locality).sum::<usize>()
 }
 
-/// An instance with what another cluster may say of it.
+/// Validates and sanitizes an instance received from a peer.
 fn cleaned(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, String> {
     let row = &*from.service;
     if !is_same(&row.service, service) {
@@ -284,7 +285,7 @@ fn cleaned(service: &str, from: &CheckServiceNode) -> Result<CheckServiceNode, S
     within("bytes of a node", node_bytes(&from.node), REPEATED_BYTES)?;
     check_text("service", &row.id)?;
     within("checks of an instance", from.checks.len(), CHECKS)?;
-    // an id that is none would be one to the state
+    // Drop an invalid node ID, which the state store would otherwise treat as a real one.
     let id =
         if tribune_types::validate::check_uuid(&from.node.id).is_ok() { from.node.id.clone() } else { String::new() };
     let port = if (0..=65535).contains(&row.port) { row.port } else { 0 };

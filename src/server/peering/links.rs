@@ -1,4 +1,4 @@
-//! How the connections to other clusters are: known to the leader alone.
+//! Status of the peering streams, which only the leader tracks.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -8,11 +8,11 @@ use tribune_peering::requests::{PeeringInfo, StreamStatus};
 use tribune_peering::{Peering, PeeringState};
 use tribune_types::Timestamp;
 
-/// All connections, by id of the peering.
+/// Stream status by peering ID.
 #[derive(Default)]
 pub struct Links(Mutex<HashMap<String, Arc<Link>>>);
 
-/// The connection of one peering; it outlives each stream.
+/// The connection status of one peering. It outlives individual streams.
 #[derive(Default)]
 pub struct Link {
     seen: Mutex<Seen>,
@@ -21,15 +21,15 @@ pub struct Link {
 
 #[derive(Clone, Copy, Default)]
 struct Streams {
-    /// Number of the newest one: it ends the one before.
+    /// Number of the newest stream, which supersedes earlier ones.
     newest: u64,
-    /// The one that is open.
+    /// Number of the open stream.
     open: Option<u64>,
 }
 
 #[derive(Clone, Default)]
 struct Seen {
-    /// There was a stream, or an attempt at one.
+    /// Whether a stream was ever opened or attempted.
     tried: bool,
     exported: Vec<String>,
     heartbeat: Option<Timestamp>,
@@ -38,22 +38,22 @@ struct Seen {
 }
 
 impl Links {
-    /// The connection of a peering.
+    /// Returns the link of a peering, creating it if necessary.
     pub fn of(&self, id: &str) -> Arc<Link> {
         self.0.lock().entry(id.to_owned()).or_default().clone()
     }
 
-    /// Forgets the connections of peerings that are gone.
+    /// Removes the links of peerings that are not in `known`.
     pub fn keep(&self, known: &[Arc<Peering>]) {
         self.0.lock().retain(|id, _| known.iter().any(|row| row.id == *id));
     }
 
-    /// Forgets all: another server leads.
+    /// Removes all links after a loss of leadership.
     pub fn clear(&self) {
         self.0.lock().clear();
     }
 
-    /// A peering with what is known of its connection.
+    /// Returns a peering with its live state and stream status.
     pub fn describe(&self, row: &Arc<Peering>, imported_services: Vec<String>) -> PeeringInfo {
         let link = self.0.lock().get(&row.id).cloned();
         let is_open = link.as_ref().is_some_and(|link| link.streams.borrow().open.is_some());
@@ -81,7 +81,7 @@ impl Links {
 }
 
 impl Link {
-    /// A stream begins; the one before it ends.
+    /// Registers a new stream, which supersedes the previous one.
     pub fn begin(&self) -> Turn<'_> {
         let mut number = 0;
         self.streams.send_modify(|streams| {
@@ -98,12 +98,12 @@ impl Link {
         let _ = self.streams.subscribe().wait_for(|streams| streams.open.is_none()).await;
     }
 
-    /// An attempt at a stream failed.
+    /// Records a failed connection attempt.
     pub fn failed(&self) {
         self.seen.lock().tried = true;
     }
 
-    /// Something came.
+    /// Records that a message was received.
     pub fn received(&self, heartbeat: bool) {
         let (mut seen, now) = (self.seen.lock(), Some(Timestamp::now()));
         seen.received = now;
@@ -112,25 +112,25 @@ impl Link {
         }
     }
 
-    /// Something was sent.
+    /// Records that a message was sent.
     pub fn sent(&self) {
         self.seen.lock().sent = Some(Timestamp::now());
     }
 
-    /// The other cluster may use these services.
+    /// Records the services exported to the peer.
     pub fn exports(&self, services: &[String]) {
         self.seen.lock().exported = services.to_vec();
     }
 }
 
-/// The time of one stream.
+/// Marks a stream as open until dropped.
 pub struct Turn<'a> {
     link: &'a Link,
     number: u64,
 }
 
 impl Turn<'_> {
-    /// Returns when another stream has taken the place of this one.
+    /// Waits until a newer stream supersedes this one.
     pub async fn over(&self) {
         let _ = self.link.streams.subscribe().wait_for(|streams| streams.newest > self.number).await;
     }

@@ -1,18 +1,18 @@
-//! Cluster peering: other clusters are told of the services that they may use, and what they tell is taken up into catalogs of
-//! their own (`spec/mesh.md` 16). Only the leader does that; other servers tell who leads.
+//! Cluster peering (`spec/mesh.md` 16). The leader streams exported services to each peer and
+//! imports the peer's services into a separate catalog. Other servers redirect peers to the leader.
 //!
-//! | file | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | `endpoints` | `Peering.*`: tokens, establishing, lists, removal |
-//! | `accept` | what other clusters ask of this one: the exchange of secrets, and streams |
-//! | `duties` | what the leader does: dialing, and removing what is marked |
-//! | `stream` | one connection to another cluster, whoever opened it |
-//! | `exports` | what is told |
-//! | `imports` | what is believed |
-//! | `links` | how the connections are |
-//! | `proxies` | what proxies have to know of other clusters |
-//! | `scope` | reads of what was taken up |
-//! | `certificate` | by which others know the servers of this cluster |
+//! | `endpoints` | `Peering.*`: generate tokens, establish, list and delete |
+//! | `accept` | secret exchange and stream setup on the accepting side |
+//! | `leader` | leader task: dialing and deferred deletion |
+//! | `stream` | the replication stream, on either side |
+//! | `exports` | resources sent to a peer |
+//! | `imports` | validation and storage of resources from a peer |
+//! | `links` | stream status |
+//! | `proxies` | peering data for local proxies |
+//! | `scope` | reads of imported catalogs |
+//! | `certificate` | the server certificate presented to peers |
 
 mod accept;
 mod certificate;
@@ -38,14 +38,14 @@ use tribune_state::{MetaFilter, Snapshot, WatchSet};
 use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{Error, Result};
 
-/// Metadata of servers with the port at which other clusters find them.
+/// Key in the `consul` service's metadata that holds the port for peers.
 const GRPC_TLS_PORT: &str = "grpc_tls_port";
 
-/// The address of a server that is in another network than its neighbours.
+/// Key of the tagged address at which a server is reachable from other networks.
 const WAN: &str = "wan";
 
 impl Server {
-    /// Refuses while there is no peering.
+    /// Returns an error if peering is disabled.
     fn peers(&self) -> Result<()> {
         match self.config().peering {
             true => Ok(()),
@@ -53,10 +53,10 @@ impl Server {
         }
     }
 
-    /// The trust domain of this cluster.
+    /// Returns the trust domain of this cluster.
     ///
     /// # Errors
-    /// `CA has not finished initializing`.
+    /// Returns an error if the CA has not finished initializing.
     fn own_domain(&self, state: &Snapshot) -> Result<String> {
         // The configuration is committed before the first root, and a peering token without a root can never connect.
         let has_root = !state.ca_roots(&mut WatchSet::none()).1.is_empty();
@@ -65,16 +65,16 @@ impl Server {
         Ok(ca::trust_domain(&config.cluster_id))
     }
 
-    /// The name by which other clusters know the servers of this one.
+    /// Returns the TLS server name that this cluster presents to peers.
     ///
     /// # Errors
-    /// As [`Server::own_domain`].
+    /// Returns an error if the CA has not finished initializing.
     fn own_name(&self, state: &Snapshot) -> Result<String> {
         Ok(tribune_peering::server_name(&self.config().datacenter, &self.own_domain(state)?))
     }
 }
 
-/// Where the servers of this datacenter can be reached by other clusters.
+/// Returns the addresses at which peers can reach the local servers.
 fn server_addresses(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     let (_, rows) = state.service_nodes(watch, CONSUL_SERVICE, &[], &MetaFilter::new());
     let address = |row: &tribune_types::ServiceNode| {
@@ -87,7 +87,7 @@ fn server_addresses(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     found.into_iter().collect()
 }
 
-/// The roots of this cluster, PEM.
+/// Returns the local CA roots as PEM.
 fn own_roots(state: &Snapshot, watch: &mut WatchSet) -> Vec<String> {
     state.ca_roots(watch).1.iter().map(|root| root.root_cert.clone()).collect()
 }

@@ -1,5 +1,6 @@
-//! `Internal.MeshPeers` and `Peering.TrustBundles`: what the proxies of this cluster have to know of other clusters, so that they let in
-//! callers from there and find what is there (`spec/mesh.md` 14, 16.7). Consul's client agents ask the second.
+//! `Internal.MeshPeers` and `Peering.TrustBundles`: the peering data that local proxies need to
+//! accept callers from peers and to reach peered services (`spec/mesh.md` 14, 16.7). Consul client
+//! agents use the latter.
 
 use super::exports::{callees, services_for};
 use crate::endpoints::catalog::at;
@@ -14,7 +15,8 @@ use tribune_types::requests::DcRequest;
 use tribune_types::service::MESH_GATEWAY;
 
 impl ReadEndpoint for InternalMeshPeers {
-    /// Who may write a service has proxies to run. Of services everybody sees those that he may read.
+    /// Requires `service:write` on some service, which every proxy has. Service names are filtered
+    /// by `service:read`.
     fn read(cx: &mut ReadContext<'_>, _args: &DcRequest) -> Result<IndexedMeshPeers> {
         let (mut index, bundles) = cx.state.trust_bundles(cx.watch);
         if !cx.authorizer.allows_any(Resource::Service, Access::Write) {
@@ -49,7 +51,8 @@ impl ReadEndpoint for InternalMeshPeers {
 }
 
 impl ReadEndpoint for PeeringTrustBundles {
-    /// Who may write a service has to know who calls it.
+    /// Requires `service:write`, because the service's proxy uses the bundles to verify its
+    /// callers.
     fn read(cx: &mut ReadContext<'_>, args: &TrustBundleQuery) -> Result<IndexedTrustBundles> {
         cx.server.peers()?;
         let who = cx.authorizer;

@@ -1,16 +1,16 @@
-//! Reads of what another cluster lets this one use: the endpoints of the catalog are asked with the catalog of that cluster in the
-//! place of the local one.
+//! Reads of imported data. The regular catalog endpoints run against the peer's catalog instead of
+//! the local one.
 
 use crate::endpoint::{Found, ReadContext, ReadEndpoint};
 use tribune_acl::{Access, Authorizer, Base, Resource};
 use tribune_types::Result;
 use tribune_types::requests::*;
 
-/// A request that may be about a peer.
+/// A request that can target a peer.
 pub trait OfPeer: Clone {
-    /// The peer; empty for this cluster.
+    /// Returns the peer name, which is empty for the local cluster.
     fn peer(&self) -> &str;
-    /// The peer, to change.
+    /// Returns a mutable reference to the peer name.
     fn peer_mut(&mut self) -> &mut String;
 }
 
@@ -28,8 +28,9 @@ macro_rules! of_peer {
 }
 of_peer!(DcRequest ServiceRequest NodeRequest StateRequest ServiceDumpRequest);
 
-/// What a caller may see of other clusters. Rules name services and nodes of this one: who reads all of them reads those too, and so
-/// does who writes some service, since that is what calls them.
+/// Returns the authorizer for imported data. ACL rules name only local services and nodes, so a
+/// caller may read imported ones if it can read all local ones, or can write any service and so may
+/// need them as upstreams.
 pub fn abroad(who: &Authorizer) -> Authorizer {
     let reads_all = |resource| who.allows_all(resource, Access::Read);
     let sees =
@@ -37,7 +38,8 @@ pub fn abroad(who: &Authorizer) -> Authorizer {
     Authorizer::of_base(who.accessor(), if sees { Base::Allow } else { Base::Deny })
 }
 
-/// Answers a read about a peer; none if it is about this cluster.
+/// Evaluates a read against a peer's catalog. Returns `None` if the request is for the local
+/// cluster.
 pub fn of_peer<M>(cx: &mut ReadContext<'_>, args: &M::Args) -> Option<Result<M::Reply>>
 where
     M: ReadEndpoint,
@@ -59,7 +61,7 @@ where
         filtered: false,
     };
     let reply = M::read(&mut there, &args);
-    // who asks for this cluster too has been told already what is missing there
+    // Keep `filtered` if an earlier read of the local catalog has set it.
     (cx.found, cx.empty, cx.filtered) = (there.found, there.empty, cx.filtered || there.filtered);
     Some(reply)
 }

@@ -1,5 +1,6 @@
-//! One connection to another cluster. Each side asks for what it wants to know, answers what it is told, and says now and then that it
-//! is there. Reading and writing go on beside each other: a side that waited with one for the other could wait for ever.
+//! The replication stream to a peer. Each side subscribes to topics, acknowledges updates and sends
+//! heartbeats. Reading and writing run concurrently, because waiting for one before the other could
+//! deadlock.
 
 use super::exports::Exports;
 use super::imports::Imports;
@@ -15,47 +16,47 @@ use tribune_rpc::peerstream::Incoming;
 use tribune_rpc::peerstream::messages::{Nothing, Payload, Rejection, ReplicationMessage, Request, TOPICS, Topic};
 use tribune_state::Command;
 
-/// Time between two signs of life.
+/// Interval between heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Silence after which the other side is taken for lost.
+/// How long the peer may be silent before the stream counts as lost.
 const SILENCE: Duration = Duration::from_secs(120);
 
-/// Changes of this time are told together.
+/// Changes within this interval are sent together.
 const TOGETHER: Duration = Duration::from_millis(100);
 
-/// How long the other side may take to read that a peering is over.
+/// How long the peer has to read the termination message.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Answers that wait to be sent.
+/// Capacity of the queue of ACKs and NACKs.
 const ANSWERS: usize = 1024;
 
-/// gRPC's number for an error without one of its own.
+/// The gRPC status code `UNKNOWN`.
 const UNKNOWN: i32 = 2;
 
-/// Who opened the connection.
+/// Which side opened the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// This cluster.
     Dials,
-    /// The other one.
+    /// The peer.
     Accepts,
 }
 
-/// How a connection ended.
+/// How a stream ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The peering is being removed here, and the other cluster was told.
+    /// The peering is being deleted locally, and the peer has been notified.
     Told,
-    /// The other cluster has removed the peering.
+    /// The peer has deleted the peering.
     Terminated,
-    /// There is a newer connection.
+    /// A newer stream superseded this one.
     Replaced,
-    /// Something went wrong.
+    /// The stream failed.
     Lost(String),
 }
 
-/// Takes part in a connection until it ends.
+/// Runs a stream until it ends.
 pub async fn run(
     server: &Server,
     peering: Peering,
@@ -76,10 +77,10 @@ pub async fn run(
         end = reader.run() => end,
         end = writer.run() => end,
         () = turn.over() => End::Replaced,
-        () = renewed => End::Lost("a token of another cluster was used".into()),
-        _ = readiness.wait_for(|ready| !ready) => End::Lost("this server does not lead any more".into()),
+        () = renewed => End::Lost("the peering was re-established with a new token".into()),
+        _ = readiness.wait_for(|ready| !ready) => End::Lost("this server is no longer the leader".into()),
     };
-    // who was told of the end of a peering closes the connection
+    // A peer closes the stream when it is notified of the deletion.
     let row = server.store().snapshot().peering_with_id(&peering.id);
     match end {
         End::Lost(_) if row.is_none_or(|row| row.state() == PeeringState::Deleting) => End::Told,
@@ -87,7 +88,7 @@ pub async fn run(
     }
 }
 
-/// Returns when the row of the peering is like this.
+/// Waits until the stored peering satisfies `is_over`.
 async fn until(server: &Server, peering: &Peering, is_over: impl Fn(Option<&Peering>) -> bool) {
     loop {
         let (row, watch) = server.store().read(|state, watch| {
@@ -101,7 +102,7 @@ async fn until(server: &Server, peering: &Peering, is_over: impl Fn(Option<&Peer
     }
 }
 
-/// What comes.
+/// The receiving half of a stream.
 struct Reader<'a> {
     server: &'a Server,
     peering: &'a Peering,
@@ -128,12 +129,12 @@ impl Reader<'_> {
                     let taken = imports.take(&response).await;
                     if let Err(why) = &taken {
                         let (peer, resource) = (&self.peering.name, &response.id);
-                        tracing::warn!(target: "agent.server.peering", %peer, ?resource, error = %why, "refused what a peer told");
+                        tracing::warn!(target: "agent.server.peering", %peer, ?resource, error = %why, "rejected a resource from peer");
                     }
                     let error = taken.err().map(|message| Rejection { code: UNKNOWN, message });
                     let answer = Request { peer_id: String::new(), nonce: response.nonce, url: response.url, error };
                     if self.answers.send(answer).await.is_err() {
-                        return End::Lost("nothing can be sent".into());
+                        return End::Lost("failed to send on the stream".into());
                     }
                 }
                 Some(Payload::Terminated(_)) => return terminated(self.server, self.peering).await,
@@ -143,18 +144,18 @@ impl Reader<'_> {
         }
     }
 
-    /// The other side asks for something, or says what became of it.
+    /// Handles a subscription, ACK or NACK from the peer.
     fn request(&self, request: &Request) {
         let Some(topic) = Topic::of(&request.url) else { return };
         if let Some(error) = &request.error {
             let (peer, error) = (&self.peering.name, &error.message);
-            tracing::warn!(target: "agent.server.peering", %peer, ?topic, ?error, "a peer refused what it was told");
+            tracing::warn!(target: "agent.server.peering", %peer, ?topic, ?error, "peer rejected a resource");
         }
         self.asked.send_if_modified(|asked| asked.insert(topic));
     }
 }
 
-/// Notes that the other cluster has ended it.
+/// Records that the peer has terminated the peering.
 async fn terminated(server: &Server, peering: &Peering) -> End {
     tracing::info!(target: "agent.server.peering", peer = %peering.name, "the other cluster has removed the peering");
     match server.apply(Command::PeeringTerminate(peering.id.clone()), "").await {
@@ -163,7 +164,7 @@ async fn terminated(server: &Server, peering: &Peering) -> End {
     }
 }
 
-/// What goes.
+/// The sending half of a stream.
 struct Writer<'a> {
     server: &'a Server,
     peering: &'a Peering,
@@ -176,9 +177,9 @@ struct Writer<'a> {
 impl Writer<'_> {
     async fn run(mut self) -> End {
         if self.tell().await.is_err() {
-            return End::Lost("nothing can be sent".into());
+            return End::Lost("failed to send on the stream".into());
         }
-        // nothing more goes out, and the other side closes the connection when it has read all
+        // Half-close the stream. The peer closes it once it has read everything.
         drop(self.outgoing);
         sleep(FAREWELL).await;
         End::Told
@@ -190,10 +191,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Tells what there is to tell until the peering is removed.
+    /// Sends subscriptions, updates, ACKs and heartbeats until the peering is deleted.
     async fn tell(&mut self) -> Result<(), ()> {
         for (topic, url) in TOPICS {
-            // who is dialed needs no addresses
+            // The accepting side does not need the peer's addresses.
             if self.side == Side::Accepts && topic == Topic::Addresses {
                 continue;
             }

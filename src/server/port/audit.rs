@@ -1,4 +1,4 @@
-//! Calls that arrive at the server port in the audit log (`docs/audit.md`).
+//! Audit logging of calls on the RPC port (`docs/audit.md`).
 
 use crate::Server;
 use crate::port::wire::map_header;
@@ -10,7 +10,7 @@ use tribune_rpc::Called;
 use tribune_telemetry::audit::{self, Auditor, EventType, Request, Trail};
 use tribune_types::{Error, Result, msgpack};
 
-/// How the audit log names a caller.
+/// Returns the caller's identity for the audit log.
 pub fn owner(resolved: Result<Authorizer>) -> String {
     match resolved {
         Ok(authorizer) if authorizer.accessor().is_empty() => "anonymous".to_owned(),
@@ -19,7 +19,7 @@ pub fn owner(resolved: Result<Authorizer>) -> String {
     }
 }
 
-/// A call, if it may come to the audit log.
+/// An RPC call that may be recorded in the audit log.
 pub struct Audited<'a> {
     auditor: Arc<Auditor>,
     server: &'a Server,
@@ -27,12 +27,13 @@ pub struct Audited<'a> {
     write: bool,
     secret: String,
     from: SocketAddr,
-    /// It was written already.
+    /// Set if the start of the call has been logged.
     trail: Option<Trail>,
 }
 
 impl<'a> Audited<'a> {
-    /// Writes that a call begins, if it is to be written. `secret` is looked at only while there is an audit log.
+    /// Logs the start of a call if the audit settings require it. `secret` is called only if RPC
+    /// auditing is enabled.
     pub async fn begin(
         server: &'a Server,
         method: &'a str,
@@ -48,12 +49,13 @@ impl<'a> Audited<'a> {
         Some(audited)
     }
 
-    /// Writes how a call ended.
+    /// Logs the outcome of the call.
     pub async fn end(self, error: Option<&Error>) {
         self.end_with(error.map_or("", |error| &error.text), error.is_some_and(Error::is_denial)).await;
     }
 
-    /// The same; `error` is empty for success, `denied` tells that the caller may not do it.
+    /// Logs the outcome. `error` is empty on success, and `denied` marks an ACL denial, which is
+    /// always logged.
     async fn end_with(mut self, error: &str, denied: bool) {
         let trail = match self.trail.take() {
             None if denied => self.trail().await,
@@ -63,7 +65,7 @@ impl<'a> Audited<'a> {
         trail.end(if error.is_empty() { "ok" } else { "error" }, error);
     }
 
-    /// [`Audited::end`] of a call that was served.
+    /// Logs the outcome of a call that was served.
     pub async fn end_called(self, called: &Called) {
         match called {
             Called::Reply(_) => self.end(None).await,
@@ -86,7 +88,7 @@ impl<'a> Audited<'a> {
     }
 }
 
-/// The token in an encoded request; empty when there is none.
+/// Extracts the token from an encoded request. Returns an empty string if there is none.
 pub fn secret(body: &[u8]) -> String {
     let Some((fields, mut at)) = map_header(body) else { return String::new() };
     for _ in 0..fields {

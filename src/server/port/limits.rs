@@ -1,5 +1,5 @@
-//! How many requests per second this server takes up (`limits.request_limits`, `spec/acl-and-tls.md` 19). Every request
-//! counts once on each server that it comes to: on the one that was asked, and on the leader if it is passed on.
+//! Global RPC rate limits (`limits.request_limits`, `spec/acl-and-tls.md` 19). A request counts
+//! once on each server that it reaches, so a forwarded one also counts on the leader.
 
 use crate::{Server, port::wire};
 use parking_lot::Mutex;
@@ -10,22 +10,22 @@ use tribune_rpc::Bucket;
 use tribune_telemetry::metrics::counter_labels;
 use tribune_types::{Error, Result};
 
-/// What a method is to the limits.
+/// The rate limit class of a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// It reads.
+    /// Counts against the read rate.
     Read,
-    /// It changes something.
+    /// Counts against the write rate.
     Write,
-    /// It is never refused: what keeps a cluster running or repairs it.
+    /// Never limited, because it keeps the cluster running or repairs it.
     Exempt,
 }
 
-/// What passes: whole services, and methods that servers call among themselves.
+/// Prefixes of the exempt methods: whole services, and methods that servers call on each other.
 const EXEMPT: [&str; 3] = ["Status.", "Operator.", "Internal.KeyringOperation"];
 
 impl Class {
-    /// The class of a method; `read` says that it changes nothing.
+    /// Classifies a method. `read` is true if the method changes nothing.
     pub fn of(method: &str, read: bool) -> Class {
         match read {
             _ if EXEMPT.iter().any(|exempt| method.starts_with(exempt)) => Class::Exempt,
@@ -35,15 +35,15 @@ impl Class {
     }
 }
 
-/// What happens to a request beyond the rate.
+/// How requests over the limit are handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// Nothing is counted.
+    /// Rate limiting is off.
     #[default]
     Disabled,
-    /// It is counted and logged.
+    /// They are counted and logged, but allowed.
     Permissive,
-    /// It is refused.
+    /// They are rejected.
     Enforcing,
 }
 
@@ -60,7 +60,7 @@ impl Mode {
 /// `limits.request_limits`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RequestLimits {
-    /// What happens beyond a rate.
+    /// How requests over the limit are handled.
     pub mode: Mode,
     /// Reads per second; negative for no limit.
     pub read_rate: f64,
@@ -74,9 +74,9 @@ impl Default for RequestLimits {
     }
 }
 
-/// One may pass now; so many per second do, and as many at once. A negative rate lets all pass.
+/// Takes a token from the bucket, whose burst equals `rate`. A negative rate is unlimited.
 fn pass(bucket: &mut Bucket, rate: f64, now: Instant) -> bool {
-    // a rate below one a second still lets one pass now and then
+    // The burst is at least one, so that rates below one per second still admit requests.
     rate < 0.0 || bucket.pass(rate, rate.max(1.0), now)
 }
 
@@ -86,15 +86,15 @@ struct State {
     write: Bucket,
 }
 
-/// The limits of a server with what is left of them.
+/// A server's rate limits and their token buckets.
 pub(crate) struct Limiter {
-    /// The mode is not [`Mode::Disabled`].
+    /// Whether the mode is other than [`Mode::Disabled`].
     active: AtomicBool,
     state: Mutex<State>,
 }
 
 impl Limiter {
-    /// Requests are counted against a rate.
+    /// Returns true if rate limiting is enabled.
     pub(crate) fn is_active(&self) -> bool {
         self.active.load(Relaxed)
     }
@@ -103,7 +103,7 @@ impl Limiter {
         Limiter { active: AtomicBool::new(limits.mode != Mode::Disabled), state: Mutex::new(State::new(limits)) }
     }
 
-    /// Applies other limits; the same ones change nothing.
+    /// Applies new limits. Unchanged limits do not reset the buckets.
     pub fn configure(&self, limits: RequestLimits) {
         let mut state = self.state.lock();
         if state.limits != limits {
@@ -112,7 +112,7 @@ impl Limiter {
         self.active.store(limits.mode != Mode::Disabled, Relaxed);
     }
 
-    /// The mode in which a request is beyond the rate, if it is.
+    /// Counts a request and returns the mode if it exceeds the limit.
     fn exceeded(&self, class: Class, now: Instant) -> Option<Mode> {
         let mut state = self.state.lock();
         let State { limits, read, write } = &mut *state;
@@ -136,10 +136,12 @@ impl State {
 }
 
 impl Server {
-    /// Counts a request of a method of the table. `from` is where it comes from, none for the agent of this server.
+    /// Applies the rate limit to a request. `from` is the client address, or `None` for the local
+    /// agent.
     ///
     /// # Errors
-    /// The refusal: it tells whether another server may be asked.
+    /// Returns an error if the limit is enforced and exceeded. The error indicates whether the
+    /// caller may retry on another server.
     pub(crate) fn limit(&self, method: &str, from: Option<SocketAddr>) -> Result<()> {
         if !self.inner.limiter.is_active() {
             return Ok(());
@@ -175,7 +177,7 @@ mod tests {
     #[test]
     fn a_rate_lets_as_many_pass_at_once() {
         let start = Instant::now();
-        // rate, how many of 20 pass at once, how many after two seconds
+        // Rate, how many of 20 pass immediately, and how many after two seconds.
         for (rate, at_once, later) in [(10.0, 10, 10), (-1.0, 20, 20), (0.0, 0, 0), (0.5, 0, 1)] {
             let mut bucket = Bucket::full(rate, start);
             let mut passed = |now| (0..20).filter(|_| pass(&mut bucket, rate, now)).count();
@@ -191,7 +193,7 @@ mod tests {
         let refused = |class, count: usize| (0..count).filter(|_| limiter.exceeded(class, now).is_some()).count();
         assert_eq!((refused(Class::Read, 3), refused(Class::Write, 3), refused(Class::Exempt, 3)), (2, 1, 0));
         limiter.configure(limits);
-        assert!(limiter.exceeded(Class::Read, now).is_some(), "the same limits give nothing back");
+        assert!(limiter.exceeded(Class::Read, now).is_some(), "unchanged limits do not refill the bucket");
         limiter.configure(RequestLimits { mode: Mode::Disabled, ..limits });
         assert!(limiter.exceeded(Class::Read, now).is_none());
         let classes = ["Status.Leader", "Operator.RaftRemovePeerByID", "KVS.Get", "KVS.Apply"]

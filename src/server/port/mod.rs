@@ -1,4 +1,5 @@
-//! What stands between the server port and the endpoints: names and encodings of methods, limits, the audit log.
+//! The layer between the RPC port and the endpoints: method dispatch, encoding, rate limits and
+//! audit logging.
 
 pub mod audit;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! Serves the methods on the server port: one table says which, and how each is decoded, called and encoded
+//! RPC dispatch. One table lists the served methods and how each is decoded, called and encoded
 //! (`spec/rpc.md` 10).
 
 use crate::Server;
@@ -37,21 +37,21 @@ type Serve = for<'a> fn(&'a Server, Bytes) -> BoxFuture<'a, Called>;
 struct Row {
     name: &'static str,
     serve: Serve,
-    /// It changes nothing.
+    /// Whether the method is read-only.
     read: bool,
 }
 
-/// A method that reads the state and can block: equal calls share one evaluation and one encoding.
+/// Registers a read that can block. Identical calls share one evaluation and one encoding.
 const fn read<M: ReadEndpoint>() -> Row {
     Row { name: M::NAME, serve: |server, body| server.serve_read(decode_read::<M>(&body), body).boxed(), read: true }
 }
 
-/// Any other method.
+/// Registers a method that may write.
 const fn call<M: Endpoint>() -> Row {
     Row { name: M::NAME, serve: |server, body| server.serve_call::<M>(body, encode_reply::<M>).boxed(), read: false }
 }
 
-/// Any other method that changes nothing.
+/// Registers a read-only method that does not use the shared result cache.
 const fn look<M: Endpoint>() -> Row {
     Row { read: true, ..call::<M>() }
 }
@@ -194,7 +194,7 @@ const SERVED: &[Row] = &[
     call::<AutoConfigInitialConfiguration>(),
 ];
 
-/// The read in the request of a read method.
+/// Decodes the request of a read method.
 fn decode_read<M: ReadEndpoint>(body: &[u8]) -> Result<Box<dyn AnyRead>, Called> {
     let args = decode_request::<M>(body, true).map_err(|error| Called::Undecodable(error.to_string()))?;
     Ok(any_read::encoded::<M>(args, &Encoding { name: "msgpack", encode: encode_rows::<M::Reply> }))
@@ -203,7 +203,7 @@ fn decode_read<M: ReadEndpoint>(body: &[u8]) -> Result<Box<dyn AnyRead>, Called>
 static TABLE: LazyLock<HashMap<&'static str, &'static Row>> =
     LazyLock::new(|| SERVED.iter().map(|row| (row.name, row)).collect());
 
-/// A method changes nothing; unknown ones count as writes.
+/// Returns true if a method is read-only. Unknown methods count as writes.
 pub(crate) fn is_read(method: &str) -> bool {
     TABLE.get(method).is_some_and(|row| row.read)
 }
@@ -225,7 +225,7 @@ pub(crate) fn decode_reply<M: Method>(reply: &[u8]) -> Result<M::Reply> {
     msgpack::from_slice(reply).map_err(|error| Error::new(format!("rpc error making call: {error}")))
 }
 
-/// Only operations that may fail to apply are told whether they did.
+/// Encodes a KV reply. Only conditional operations report whether they were applied.
 fn kvs_reply(args: &KvRequest, applied: &bool) -> Result<Bytes> {
     let conditional = matches!(args.op, KvOp::Cas | KvOp::DeleteCas | KvOp::Lock | KvOp::Unlock);
     encode(&(*applied && conditional))
@@ -247,7 +247,7 @@ fn is_meta_field(name: &[u8]) -> bool {
     )
 }
 
-/// Number of entries of an encoded map, and where they begin.
+/// Parses a MessagePack map header. Returns the entry count and the offset of the first entry.
 pub(crate) fn map_header(bytes: &[u8]) -> Option<(u32, usize)> {
     Some(match *bytes.first()? {
         marker @ 0x80..=0x8f => (u32::from(marker & 0x0f), 1),
@@ -257,8 +257,8 @@ pub(crate) fn map_header(bytes: &[u8]) -> Option<(u32, usize)> {
     })
 }
 
-/// The encoded fields of a reply without its metadata, behind their number. What differs from one caller to the next is
-/// left out, so that all of them can share the rest.
+/// Encodes a reply as a field count followed by its non-metadata fields. Metadata differs between
+/// callers, so omitting it lets them share the encoding.
 fn encode_rows<R: Serialize>(reply: &R) -> Result<Bytes> {
     let bytes = msgpack::to_vec(reply).map_err(|error| Error::new(error.to_string()))?;
     let broken = |_| Error::new("a reply is not encoded as a map");
@@ -269,7 +269,7 @@ fn encode_rows<R: Serialize>(reply: &R) -> Result<Bytes> {
     for _ in 0..fields {
         let name = msgpack::value_len(&bytes[at..]).map_err(|_| ()).map_err(broken)?;
         let value = msgpack::value_len(&bytes[at + name..]).map_err(|_| ()).map_err(broken)?;
-        // field names are shorter than 32 bytes: one byte of length
+        // Field names are shorter than 32 bytes, so their header is one byte.
         if !is_meta_field(&bytes[at + 1..at + name]) {
             rows.put_slice(&bytes[at..at + name + value]);
             kept += 1u32;
@@ -280,7 +280,7 @@ fn encode_rows<R: Serialize>(reply: &R) -> Result<Bytes> {
     Ok(rows.freeze())
 }
 
-/// A whole reply from its metadata and what [`encode_rows`] gave.
+/// Assembles a reply from its metadata and the output of [`encode_rows`].
 fn join_rows(meta: &QueryMeta, rows: &[u8]) -> Result<Bytes> {
     let (kept, rows) = rows.split_at(4);
     let fields = u32::from_be_bytes(kept.try_into().expect("four bytes")) + META_FIELDS;
@@ -300,18 +300,18 @@ fn join_rows(meta: &QueryMeta, rows: &[u8]) -> Result<Bytes> {
     Ok(Bytes::from(reply))
 }
 
-/// The index of an encoded answer.
+/// The index field of an encoded reply.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Indexed {
     index: Index,
 }
 
-/// A reply of another server that equal calls share, with its index.
+/// A forwarded reply that identical calls share, with its index.
 type Relayed = Result<(Bytes, Index), Failure>;
 
 impl Server {
-    /// Serves a read from this server's cache of results, or has another server answer it.
+    /// Serves a read from the shared result cache, or forwards it.
     async fn serve_read(&self, read: Result<Box<dyn AnyRead>, Called>, mut body: Bytes) -> Called {
         let mut read = match read {
             Ok(read) => read,
@@ -344,7 +344,7 @@ impl Server {
         join_rows(&answer.meta, &answer.body.into_bytes())
     }
 
-    /// Has another server answer a read. Equal reads that wait share one call.
+    /// Forwards a read to another server. Identical blocking queries share one call.
     async fn relay_read(
         &self,
         target: Target,
@@ -371,7 +371,7 @@ impl Server {
         answer.await.map(|(reply, _)| reply)
     }
 
-    /// Serves a call, or has another server answer it.
+    /// Serves a call locally or forwards it.
     async fn serve_call<M: Endpoint>(
         &self,
         mut body: Bytes,

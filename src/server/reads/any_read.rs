@@ -1,7 +1,8 @@
-//! A read with its arguments and the form of its answer, whatever its method: what the engine of reads works on.
+//! Type-erased read requests.
 //!
-//! Methods differ in how they are evaluated, encoded and compared. Who answers, waiting, sharing and asking again are the same
-//! for all of them and exist once, not once for each method.
+//! Methods differ in how they are evaluated, encoded and compared. Routing, blocking, sharing and
+//! retrying are the same for all of them, so that code works on [`AnyRead`] and is compiled only
+//! once.
 
 use super::blocking::{Evaluated, Use, evaluate};
 use crate::endpoint::{Answer, AnsweredBy, Encoding, Endpoint, ReadEndpoint};
@@ -15,22 +16,23 @@ use tribune_acl::Authorizer;
 use tribune_types::requests::{ReadReply, ReadRequest, Request};
 use tribune_types::{QueryOptions, Result};
 
-/// What is kept of a reply, and given to everyone who asks the same.
+/// A reply in the form in which it is cached and shared between identical requests.
 #[derive(Clone)]
 pub enum Body {
-    /// Its encoding.
+    /// The encoded reply.
     Encoded(Bytes),
-    /// The reply itself.
+    /// The typed reply.
     Typed(Arc<dyn Any + Send + Sync>),
 }
 
 impl Body {
-    /// A reply as it is.
+    /// Wraps a typed reply.
     pub fn typed<R: Send + Sync + 'static>(reply: R) -> Body {
         Body::Typed(Arc::new(reply))
     }
 
-    /// Its memory, bytes. A typed reply refers to rows of the state; its own size is of the order of this.
+    /// Estimates the memory use in bytes. A typed reply shares its rows with the state store, so
+    /// only its own size counts.
     pub fn weight(&self) -> usize {
         match self {
             Body::Encoded(body) => body.len(),
@@ -38,10 +40,10 @@ impl Body {
         }
     }
 
-    /// The bytes of an answer that was asked for in an encoding.
+    /// Returns the encoded reply.
     ///
     /// # Panics
-    /// It was not.
+    /// Panics if the read did not request an encoding.
     pub fn into_bytes(self) -> Bytes {
         match self {
             Body::Encoded(body) => body,
@@ -49,10 +51,10 @@ impl Body {
         }
     }
 
-    /// The reply of an answer that was asked for without an encoding.
+    /// Returns the typed reply.
     ///
     /// # Panics
-    /// It was not, or the reply of another method.
+    /// Panics if the read requested an encoding, or if `R` is not the method's reply type.
     pub fn into_reply<R: Send + Sync + 'static>(self) -> Arc<R> {
         match self {
             Body::Typed(reply) => reply.downcast().unwrap_or_else(|_| unreachable!("the read was for this method")),
@@ -61,69 +63,69 @@ impl Body {
     }
 }
 
-/// What is the same for all reads of a method.
+/// Static properties of a read method.
 pub struct About {
     /// Name on the wire.
     pub name: &'static str,
-    /// Who answers.
+    /// Which server handles the method.
     pub answered_by: AnsweredBy,
-    /// A larger answer is not kept for later askers.
+    /// Maximum size of a result that is cached for later requests.
     pub kept_bytes: usize,
     /// See [`ReadEndpoint::CHEAP`].
     pub cheap: bool,
 }
 
-/// A read of some method.
+/// A read request of any method.
 pub trait AnyRead: Any + Send + Sync {
-    /// What is the same for all reads of its method.
+    /// Returns the static properties of the method.
     fn about(&self) -> &'static About;
 
-    /// Target datacenter; empty is the own one.
+    /// Returns the target datacenter, which is empty for the local one.
     fn datacenter(&self) -> &str;
 
-    /// The target datacenter, to fill in.
+    /// Returns a mutable reference to the target datacenter.
     fn datacenter_mut(&mut self) -> Option<&mut String>;
 
-    /// The options.
+    /// Returns the query options.
     fn options(&self) -> &QueryOptions;
 
-    /// The options, to change.
+    /// Returns a mutable reference to the query options.
     fn options_mut(&mut self) -> &mut QueryOptions;
 
     /// See [`ReadEndpoint::shareable`].
     fn is_shareable(&self) -> bool;
 
-    /// Readies it for the datacenter that answers it; true when it was changed. See [`Server::address`].
+    /// Sets the target datacenter and returns true if the request changed. See [`Server::address`].
     fn address(&mut self, server: &Server) -> bool;
 
-    /// Evaluates it against the newest state of this server.
+    /// Evaluates the read against this server's latest state.
     ///
     /// # Errors
-    /// The endpoint's refusal.
+    /// Returns the endpoint's error.
     fn evaluate(&self, server: &Server, authorizer: &Authorizer, usage: Use) -> Result<Evaluated>;
 
-    /// Counts that it was answered.
+    /// Records metrics for a served request.
     fn count(&self, empty: bool);
 
-    /// The request as it goes over the wire.
+    /// Encodes the request for the wire.
     ///
     /// # Errors
-    /// It cannot be encoded.
+    /// Returns an error if encoding fails.
     fn encode(&self) -> Result<Bytes>;
 
-    /// The answer in what another server replied.
+    /// Decodes another server's reply.
     ///
     /// # Errors
-    /// The reply cannot be decoded, or not be given the wanted form.
+    /// Returns an error if the reply cannot be decoded or converted to the requested encoding.
     fn decode(&self, reply: &[u8]) -> Result<Answer<Body>>;
 
-    /// A hash that equal reads share within this process.
+    /// Returns a hash that is equal for identical reads within this process.
     fn digest(&self) -> u64;
 
-    /// They ask the same, in the same form.
+    /// Returns true if both reads have the same method, arguments and encoding.
     fn is_same(&self, other: &dyn AnyRead) -> bool;
 
-    /// Another one.
+    /// Clones the read into a box.
     fn boxed(&self) -> Box<dyn AnyRead>;
 }
 
@@ -147,7 +149,7 @@ impl Hash for Box<dyn AnyRead> {
     }
 }
 
-/// How a reply becomes what is kept of it.
+/// How a reply is converted to a [`Body`].
 enum Form<R> {
     Typed,
     Encoded { name: &'static str, encode: fn(&R) -> Result<Bytes> },
@@ -177,24 +179,24 @@ impl<R: Send + Sync + 'static> Form<R> {
     }
 }
 
-/// The read of a method.
+/// The [`AnyRead`] implementation for method `M`.
 struct Asked<M: ReadEndpoint> {
     args: M::Args,
     form: Form<M::Reply>,
 }
 
-/// A read whose answer is the reply itself.
+/// Creates a read that returns a typed reply.
 pub fn typed<M: ReadEndpoint>(args: M::Args) -> Box<dyn AnyRead> {
     Box::new(Asked::<M> { args, form: Form::Typed })
 }
 
-/// A read whose answer is an encoded reply.
+/// Creates a read that returns an encoded reply.
 pub fn encoded<M: ReadEndpoint>(args: M::Args, encoding: &Encoding<M::Reply>) -> Box<dyn AnyRead> {
     let form = Form::Encoded { name: encoding.name, encode: encoding.encode };
     Box::new(Asked::<M> { args, form })
 }
 
-/// One for the process, so that reads can be compared by their digests anywhere.
+/// Process-wide, so that all digests are comparable.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
 impl<M: ReadEndpoint> Asked<M> {

@@ -1,4 +1,4 @@
-//! The read engine: evaluates a query once, or until its index passes the one that the caller has already seen
+//! Blocking queries. A query is evaluated once, or repeatedly until its index exceeds the caller's
 //! (`spec/semantics.md` 4).
 
 use super::any_read::Body;
@@ -15,45 +15,45 @@ use tribune_state::{Snapshot, WatchSet};
 use tribune_types::requests::{ReadReply, shown_index};
 use tribune_types::{Index, QueryOptions, Result};
 
-/// The wait is stretched by a random part of up to this fraction, so that watchers do not come back all at once.
+/// The wait gets up to 1/16 of random jitter, to avoid a thundering herd of watchers.
 const JITTER_FRACTION: u32 = 16;
 
 /// The result of one evaluation.
 pub struct Evaluated {
     /// Index of the result, at least 1.
     pub index: Index,
-    /// What was found.
+    /// Whether the requested item was found.
     pub found: Found,
     /// The result has no rows.
     pub empty: bool,
     /// Rows were dropped for lack of permission.
     pub filtered: bool,
-    /// What the result depends on.
+    /// Watches on the state that the result depends on.
     pub watch: WatchSet,
     /// The result.
     pub value: Body,
-    /// Number of the evaluation among those of the same query, when shared.
+    /// Sequence number among the shared evaluations of this query.
     pub generation: u64,
 }
 
 impl Evaluated {
-    /// A result that everyone may see.
+    /// Creates a result that is not filtered by ACLs.
     pub fn plain(index: Index, watch: WatchSet, value: Body) -> Self {
         let (found, index) = (Found::Rows, shown_index(index));
         Evaluated { index, found, empty: false, filtered: false, watch, value, generation: 0 }
     }
 }
 
-/// What becomes of a result.
+/// How a result will be used, which determines whether it needs watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// It is given to one caller, and that is all.
+    /// Returned to one caller and then discarded.
     Once,
-    /// It is kept, or somebody waits until it has changed.
+    /// Cached, or watched by a blocking query.
     Watched,
 }
 
-/// Evaluates a query against the newest state and turns its reply into what is kept.
+/// Evaluates a query against the latest state and converts its reply with `to_body`.
 pub fn evaluate<M: ReadEndpoint>(
     server: &Server,
     args: &M::Args,
@@ -76,32 +76,32 @@ pub fn evaluate<M: ReadEndpoint>(
     Ok(Evaluated { index, found, empty, filtered, watch, value: keep(reply)?, generation: 0 })
 }
 
-/// Time after which a waiting query answers what it has.
+/// Returns the wait time of a blocking query, with the default, maximum and jitter applied.
 pub fn wait_time(config: &ServerConfig, asked: Duration) -> Duration {
     let base = if asked.is_zero() { config.default_query_time } else { asked.min(config.max_query_time) };
     let most = base / JITTER_FRACTION;
     if most.is_zero() { base } else { base + tribune_env::rng().random_range(Duration::ZERO..most) }
 }
 
-/// A read under way for one caller.
+/// Evaluates a query on behalf of one caller.
 pub trait Asking: Send {
-    /// The result is better made beside the threads that serve everybody.
+    /// Returns true if the evaluation should be offloaded from the runtime's worker threads.
     fn is_costly(&self) -> bool;
 
-    /// The result, if it is known and still right.
+    /// Returns the cached result if it is still valid.
     ///
     /// # Errors
-    /// The caller may not ask any more.
+    /// Returns an error if the caller's token no longer resolves.
     fn known(&mut self) -> Result<Option<Arc<Evaluated>>>;
 
-    /// The result now.
+    /// Returns the current result.
     ///
     /// # Errors
-    /// The endpoint's refusal.
+    /// Returns the endpoint's error.
     fn evaluate(&mut self) -> Result<Arc<Evaluated>>;
 }
 
-/// A read that costs little.
+/// A closure is a cheap, uncached query.
 impl<F: FnMut() -> Result<Arc<Evaluated>> + Send> Asking for F {
     fn is_costly(&self) -> bool {
         false
@@ -116,7 +116,7 @@ impl<F: FnMut() -> Result<Arc<Evaluated>> + Send> Asking for F {
     }
 }
 
-/// The result now; one that takes its time is waited for beside the others.
+/// Returns the current result, offloading the evaluation if it is expensive.
 async fn result(asking: &mut dyn Asking) -> Result<Arc<Evaluated>> {
     if !asking.is_costly() {
         return asking.evaluate();
@@ -127,8 +127,9 @@ async fn result(asking: &mut dyn Asking) -> Result<Arc<Evaluated>> {
     beside_others(|| asking.evaluate()).await
 }
 
-/// Evaluates until the index passes the caller's, or the time is over, or the state was replaced, or the server stops, or the
-/// caller may see more or less than before. The request has been admitted.
+/// Runs a blocking query. It returns when the index exceeds the caller's, the wait times out, a
+/// snapshot is restored, the server stops, or the caller's permissions change. The request must
+/// already have passed the consistency check.
 pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Asking) -> Result<Arc<Evaluated>> {
     let mut seen = options.min_query_index;
     if seen == 0 {
@@ -164,11 +165,12 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
             continue;
         }
         if options.require_consistent {
-            // in a box, because the many who wait without it shall not have room for it
+            // Boxed to keep this future small for the many queries that do not need it.
             Box::pin(server.admit(options.into())).await?;
         }
         let next = result(asking).await?;
-        // The index of a restored state may be lower. Who got the old answer once more would go on waiting for a higher one, and keep what is gone.
+        // A restored state may have a lower index. Without this, the caller would keep stale data
+        // while waiting for a higher one.
         let replaced = last.watch.is_abandoned() && !next.watch.is_abandoned();
         last = next;
         if last.found == Found::Absent {
@@ -184,7 +186,7 @@ pub async fn run(server: &Server, options: &QueryOptions, asking: &mut dyn Askin
     Ok(last)
 }
 
-/// Counts a query as waiting while it lives.
+/// Counts a query as blocked until dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {
@@ -201,7 +203,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl Server {
-    /// Queries that wait at this moment.
+    /// Returns the number of blocking queries that are waiting.
     pub fn blocked_queries(&self) -> usize {
         self.inner.blocked.load(Ordering::Relaxed)
     }

@@ -1,4 +1,5 @@
-//! What takes its time, such as some filters and large answers, is done beside the threads that serve everybody, and only few of it at once.
+//! Runs CPU-heavy work, such as expensive filters and large responses, under `block_in_place`. A
+//! semaphore limits it to half of the cores.
 
 use std::sync::LazyLock;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -6,19 +7,19 @@ use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 use tribune_filter::is_costly;
 
-/// One for every two cores, so that others get theirs.
+/// One permit per two cores, which leaves CPU for other requests.
 static PLACES: LazyLock<Semaphore> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Semaphore::new((cores / 2).max(1))
 });
 
-/// Does work with a filter expression: at once when it is cheap, else when there is a place for it. Who goes away while waiting
-/// for one costs nothing.
+/// Runs `work` inline if the filter expression is cheap, and offloads it otherwise. A request that
+/// is cancelled while waiting for a permit uses no CPU.
 pub async fn with_filter<R>(expression: &str, work: impl FnOnce() -> R) -> R {
     if is_costly(expression) { beside_others(work).await } else { work() }
 }
 
-/// Does work when there is a place for it.
+/// Waits for a permit, then runs `work` without stalling other tasks.
 pub async fn beside_others<R>(work: impl FnOnce() -> R) -> R {
     let _place = PLACES.acquire().await;
     match Handle::current().runtime_flavor() {
@@ -37,7 +38,7 @@ mod tests {
     async fn others_go_on_while_a_costly_filter_is_worked_on() {
         let ((began, beginning), (release, released)) = (mpsc::channel(), mpsc::channel());
         let costly = tokio::spawn(with_filter("Node matches x", move || {
-            began.send(()).expect("somebody waits");
+            began.send(()).expect("the test is receiving");
             released.recv_timeout(Duration::from_secs(30))
         }));
         beginning.recv().expect("it begins");

@@ -1,5 +1,6 @@
-//! The engine of reads: an [`AnyRead`] is evaluated once for all who ask it at the same time, waits until its answer has changed
-//! when it is told to, and is answered from what was kept as long as nothing that it read has changed.
+//! The read path. An [`AnyRead`] is evaluated once for all concurrent identical requests, blocks
+//! until its result changes if it is a blocking query, and is served from cache while the state
+//! that it read is unchanged.
 
 pub mod any_read;
 pub mod blocking;
@@ -25,10 +26,10 @@ use tribune_types::requests::ReadReply;
 use tribune_types::{QueryOptions, Result};
 
 impl Server {
-    /// Answers a read, here or by asking on; equal ones share one evaluation and one body.
+    /// Serves a read locally or forwards it. Identical reads share one evaluation and one body.
     ///
     /// # Errors
-    /// Like [`Server::call`].
+    /// Returns the same errors as [`Server::call`].
     pub fn ask(&self, read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
         match self.limit(read.about().name, None) {
             Ok(()) => self.answer_anywhere(read),
@@ -36,23 +37,25 @@ impl Server {
         }
     }
 
-    /// Calls a read method and encodes its answer; equal reads share one evaluation and one body.
+    /// Calls a read method and encodes its reply. Identical reads share one evaluation and one
+    /// body.
     ///
     /// # Errors
-    /// Like [`Server::call`].
+    /// Returns the same errors as [`Server::call`].
     pub async fn call_encoded<M: ReadEndpoint>(&self, args: M::Args, encoding: &Encoding<M::Reply>) -> Result<Encoded> {
         Ok(self.ask(any_read::encoded::<M>(args, encoding)).await?.map(Body::into_bytes))
     }
 
-    /// Calls a read method; equal reads share one evaluation and one reply. Its own metadata is not filled in: see the answer's.
+    /// Calls a read method. Identical reads share one evaluation and one reply, so the metadata is
+    /// set on the response and not in the reply.
     ///
     /// # Errors
-    /// Like [`Server::call`].
+    /// Returns the same errors as [`Server::call`].
     pub async fn call_shared<M: ReadEndpoint>(&self, args: M::Args) -> Result<Shared<M::Reply>> {
         Ok(self.ask(any_read::typed::<M>(args)).await?.map(Body::into_reply))
     }
 
-    /// Answers a read from the cache of results, or evaluates it and keeps the result.
+    /// Serves a read from the shared result cache, evaluating it on a miss.
     pub(crate) async fn answer_here(&self, mut read: Box<dyn AnyRead>) -> Result<Answer<Body>> {
         let shareable = read.is_shareable() && (!read.about().cheap || read.options().min_query_index > 0);
         let options = options_of(read.options_mut());
@@ -70,7 +73,7 @@ impl Server {
         Ok(self.answer(&result, &options))
     }
 
-    /// Evaluates a read for one caller; its options have been taken out.
+    /// Evaluates a read for a single caller. `options` have been split off the request.
     async fn answer_alone(&self, read: &dyn AnyRead, options: &QueryOptions) -> Result<Answer<Body>> {
         let usage = if options.min_query_index == 0 { Use::Once } else { Use::Watched };
         let mut alone = Alone { asker: Asker::new(self, options).await?, read, usage };
@@ -82,7 +85,7 @@ impl Server {
         Ok(self.answer(&result, options))
     }
 
-    /// Answers a read whose asker has other permissions than when it began to wait.
+    /// Repeats a read without blocking, after the caller's permissions changed during the wait.
     fn answer_again(&self, read: &dyn AnyRead, options: QueryOptions) -> BoxFuture<'_, Result<Answer<Body>>> {
         let mut read = read.boxed();
         let filter = std::mem::take(&mut read.options_mut().filter);
@@ -126,14 +129,15 @@ fn options_of(place: &mut QueryOptions) -> QueryOptions {
     std::mem::replace(place, QueryOptions { filter, ..QueryOptions::default() })
 }
 
-/// A caller who shares results with all who ask the same.
+/// A query whose results are shared with identical queries.
 struct Together<'a> {
     asker: Asker<'a>,
     entry: Arc<Entry>,
 }
 
 impl Together<'_> {
-    /// Finds the results for who asks now: a refusal names the caller, and permissions change.
+    /// Switches to the cache entry for the caller's current permissions, which may have changed.
+    /// Errors name this caller.
     fn follow(&mut self) -> Result<()> {
         let cache = &self.asker.server.inner.cache;
         let authorizer = self.asker.now()?;
@@ -162,7 +166,7 @@ impl Asking for Together<'_> {
     }
 }
 
-/// A caller whose results are of use to nobody else.
+/// A query whose results are not shared.
 struct Alone<'a> {
     asker: Asker<'a>,
     read: &'a dyn AnyRead,
@@ -184,7 +188,7 @@ impl Asking for Alone<'_> {
     }
 }
 
-/// Who asks, with the permissions of this moment: a token may lose some while its query waits.
+/// A caller and its current permissions, which can change while a blocking query waits.
 struct Asker<'a> {
     server: &'a Server,
     token: &'a str,
@@ -195,17 +199,18 @@ struct Asker<'a> {
 impl<'a> Asker<'a> {
     async fn new(server: &'a Server, options: &'a QueryOptions) -> Result<Asker<'a>> {
         let authorizer = server.resolve(&options.token).await?;
-        // who waits is looked at again with the watch that tells of changes
+        // A blocking query resolves the token again once the ACL watch is in place.
         Ok(Asker { server, token: &options.token, authorizer, resolved_now: options.min_query_index == 0 })
     }
 
-    /// Permissions that other servers have told of are the same after a wait; of those known here [`blocking::run`] takes care.
+    /// Returns whether remotely resolved permissions are unchanged after a wait. [`blocking::run`]
+    /// handles locally resolved ones.
     async fn is_still(&self, options: &QueryOptions) -> Result<bool> {
         let told = options.min_query_index > 0 && self.server.resolve_here(self.token)?.is_none();
         Ok(!told || self.server.resolve(self.token).await? == self.authorizer)
     }
 
-    /// The permissions now. Those that other servers have told of stay what they were until the wait is over.
+    /// Returns the current permissions. Remotely resolved ones are not refreshed during a wait.
     fn now(&mut self) -> Result<&Authorizer> {
         if !std::mem::take(&mut self.resolved_now)
             && let Some(authorizer) = self.server.resolve_here(self.token)?

@@ -1,9 +1,10 @@
-//! Shared reads: any number of readers and watchers of the same query share one evaluation and one body.
+//! The shared result cache. All readers and watchers of the same query share one evaluation and one
+//! body.
 //!
-//! The cache maps (method, arguments without index and wait, permissions, encoding) to the last result and the watches of
-//! what it was made from. A result is served as long as its watches say that a new evaluation would give the same. When
-//! it is outdated the first who asks evaluates and the others wait for that one. Nothing here decides who may read: the
-//! consistency mode of every request is honoured before it gets here.
+//! The key is the method, the arguments without index and wait time, the permissions and the
+//! encoding. The value is the latest result and its watches, and it is served until one of them
+//! fires. The first request after that re-evaluates the query while the others wait. The cache does
+//! not enforce consistency modes; that happens before a request gets here.
 
 use super::any_read::AnyRead;
 use super::blocking::Evaluated;
@@ -20,17 +21,17 @@ use tribune_acl::Authorizer;
 use tribune_rpc::method::READ_EXPANSION;
 use tribune_types::Result;
 
-/// Number of independently locked parts; a power of two.
+/// Number of independently locked shards; a power of two.
 const SHARDS: usize = 16;
-/// Most entries that a shard keeps between their uses.
+/// Maximum number of retained entries per shard.
 const SHARD_ENTRIES: usize = 256;
-/// Most bytes of the bodies of a shard.
+/// Maximum retained bytes per shard.
 const SHARD_BYTES: usize = 4 << 20;
 /// The result of a request that takes more memory than this, in bytes, is not cached.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
-/// Making an answer of so many bytes would keep others waiting.
+/// Building a response of this size would stall other requests.
 const LARGE_BYTES: usize = 512 << 10;
-/// How long a method that had such an answer is expected to have more of them.
+/// How long a method is offloaded after it produced such a response.
 const LARGE_FOR: Duration = Duration::from_secs(60);
 /// Sweeps that an unused entry survives.
 const IDLE_SWEEPS: u64 = 2;
@@ -49,17 +50,17 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The read, without index, wait and mode.
+    /// Returns the read, without its index, wait time and consistency mode.
     pub fn read(&self) -> &dyn AnyRead {
         &*self.read
     }
 
-    /// The permissions under which it is evaluated.
+    /// Returns the permissions that the query is evaluated with.
     pub fn authorizer(&self) -> &Authorizer {
         &self.authorizer
     }
 
-    /// The last result, if a new evaluation would give the same.
+    /// Returns the cached result if it is still valid.
     pub fn current(&self) -> Option<Arc<Evaluated>> {
         self.current.load_full().filter(|version| version.watch.is_current())
     }
@@ -68,7 +69,8 @@ impl Entry {
         self.authorizer == *authorizer && self.read.is_same(read)
     }
 
-    /// The current result, from an evaluation that is still current or that began after this call did.
+    /// Returns a result that is still valid or whose evaluation began after this call, and whether
+    /// this call evaluated it.
     fn get(&self, evaluate: impl FnOnce() -> Result<Evaluated>) -> Result<(Arc<Evaluated>, bool)> {
         let seen = self.started.load(Ordering::Acquire);
         if let Some(version) = &*self.current.load()
@@ -89,13 +91,13 @@ impl Entry {
     }
 }
 
-/// An entry that lives on between its uses.
+/// An entry that is retained between uses.
 struct Kept {
     entry: Arc<Entry>,
     bytes: usize,
 }
 
-/// The key is a good hash already.
+/// A pass-through hasher for keys that are already hashes.
 #[derive(Default)]
 struct Identity(u64);
 
@@ -115,9 +117,9 @@ type ByHash<T> = HashMap<u64, T, BuildHasherDefault<Identity>>;
 
 #[derive(Default)]
 struct Shard {
-    /// All that anybody holds. There is one for each thing that is waited for, so no single request may have to look through them.
+    /// All entries in use. There is one per watched query, so no single request may scan them.
     entries: ByHash<Weak<Entry>>,
-    /// How many of them lived when the others were last removed.
+    /// Number of live entries after the last cleanup.
     lived: usize,
     kept: ByHash<Kept>,
     bytes: usize,
@@ -128,7 +130,7 @@ impl Shard {
         self.bytes -= self.kept.remove(&hash).map_or(0, |kept| kept.bytes);
     }
 
-    /// Keeps an entry, and releases the longest unused for it.
+    /// Retains an entry, evicting the least recently used ones to stay within the limits.
     fn keep(&mut self, entry: Arc<Entry>, bytes: usize) {
         while (self.kept.len() >= SHARD_ENTRIES || self.bytes + bytes > SHARD_BYTES)
             && let Some(oldest) = self.kept.values().min_by_key(|kept| kept.entry.used.load(Ordering::Relaxed))
@@ -152,7 +154,7 @@ pub struct Cache {
     /// Advances with every sweep.
     clock: AtomicU64,
     evaluations: AtomicU64,
-    /// Methods that had large answers lately, and until when that counts.
+    /// Methods that recently produced large responses, and when that mark expires.
     large: RwLock<Vec<(&'static str, Instant)>>,
 }
 
@@ -173,7 +175,7 @@ impl Cache {
         &self.shards[(hash >> 32) as usize % SHARDS]
     }
 
-    /// The entry of a query; the same one for everyone who asks the same.
+    /// Returns the entry for a query. Identical queries get the same entry.
     pub fn entry(&self, authorizer: &Authorizer, read: Box<dyn AnyRead>) -> Arc<Entry> {
         let hash = self.hasher.hash_one((read.digest(), authorizer));
         let now = self.clock.load(Ordering::Relaxed);
@@ -194,8 +196,8 @@ impl Cache {
         })
     }
 
-    /// Stores a new entry, or finds that another request has just done so. A different query with the same hash keeps its
-    /// place, and the new entry lives as long as its users.
+    /// Inserts an entry, or returns the one that a concurrent request inserted. On a hash collision
+    /// the existing entry stays, and the new one lives only as long as its users.
     fn insert(&self, new: Entry) -> Arc<Entry> {
         let mut shard = self.shard(new.hash).write();
         if let Some(entry) = shard.entries.get(&new.hash).and_then(Weak::upgrade) {
@@ -209,8 +211,9 @@ impl Cache {
         entry
     }
 
-    /// The current result of an entry; `evaluate` runs at most once for all who wait. A body above the limit of its method is
-    /// shared by those who ask for it at the same time and forgotten with the last of them.
+    /// Returns the entry's current result, running `evaluate` at most once for all concurrent
+    /// callers. A body over its method's size limit is shared only among them and dropped with the
+    /// last.
     pub fn get(&self, entry: &Arc<Entry>, evaluate: impl FnOnce() -> Result<Evaluated>) -> Result<Arc<Evaluated>> {
         let (version, fresh) = entry.get(evaluate)?;
         if fresh {
@@ -224,8 +227,9 @@ impl Cache {
         Ok(version)
     }
 
-    /// Answers of this method are better made beside the threads that serve everybody. How large one will be shows when it is made, and who asks
-    /// in bad faith asks each time for something else: so it counts for the whole method.
+    /// Returns true if this method's reads should be offloaded. It applies to the whole method,
+    /// because a response's size is known only after it is built and an attacker could vary the
+    /// arguments.
     pub fn is_large(&self, method: &str) -> bool {
         let large = self.large.read();
         large.iter().any(|(name, until)| *name == method && Instant::now() < *until)
@@ -238,7 +242,7 @@ impl Cache {
         large.push((method, now + LARGE_FOR));
     }
 
-    /// Keeps an entry with its new result, unless that is too large.
+    /// Retains an entry with its new result, unless that is too large.
     fn account(&self, entry: &Arc<Entry>, bytes: usize) {
         let mut shard = self.shard(entry.hash).write();
         if !shard.entries.get(&entry.hash).is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(entry))) {
@@ -250,7 +254,7 @@ impl Cache {
         }
     }
 
-    /// Forgets what nobody has asked for since the sweep before the last one.
+    /// Evicts the entries that have been unused for two sweeps.
     pub fn sweep(&self) {
         let now = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         for shard in &self.shards {
@@ -265,7 +269,7 @@ impl Cache {
         }
     }
 
-    /// Evaluations so far: what the answers have cost.
+    /// Returns the total number of evaluations.
     pub fn evaluations(&self) -> u64 {
         self.evaluations.load(Ordering::Relaxed)
     }

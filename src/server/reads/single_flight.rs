@@ -1,4 +1,4 @@
-//! Equal reads to another server that are under way at the same time are asked once.
+//! Request coalescing: concurrent identical reads to another server share one call.
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 use tokio::time::{Instant, timeout_at};
 use tribune_types::Index;
 
-/// The reads under way, by the hash of their keys.
+/// The reads in flight, by key hash.
 type Running = Mutex<HashMap<u64, Weak<dyn Any + Send + Sync>>>;
 
-/// One read under way. It is given up when nobody waits for its answer any more.
+/// One read in flight. It is cancelled when its last waiter is dropped.
 struct Flight<K, V: Clone> {
     key: K,
     answer: Shared<BoxFuture<'static, V>>,
@@ -30,7 +30,7 @@ impl<K, V: Clone> Drop for Flight<K, V> {
     }
 }
 
-/// Lets equal reads share one answer. Clones share what is under way.
+/// Lets identical reads share one response. Clones share the set of reads in flight.
 #[derive(Clone, Default)]
 pub struct SingleFlight {
     hasher: RandomState,
@@ -38,8 +38,8 @@ pub struct SingleFlight {
 }
 
 impl SingleFlight {
-    /// The answer to the read `key`: that of an equal read under way, or that of `ask`. A read whose hash is
-    /// taken by a different one is asked by itself.
+    /// Joins an identical read in flight, or starts one with `send`. On a hash collision the read
+    /// runs unshared.
     pub async fn share<K, V>(&self, key: K, ask: impl FnOnce(&K) -> BoxFuture<'static, V>) -> V
     where
         K: Hash + Eq + Send + Sync + 'static,
@@ -49,11 +49,12 @@ impl SingleFlight {
         call.answer.clone().await
     }
 
-    /// The answer to a read that waits until the index passes `seen`, or for `deadline`. Equal ones share one call; its
-    /// answer may come before a reader has waited long enough, who then asks on.
+    /// Runs a shared blocking query until the index differs from `seen` or `deadline` passes. A
+    /// shared call may return before this caller's wait is over, in which case the query is
+    /// repeated.
     ///
     /// # Errors
-    /// Those of `ask`.
+    /// Returns the error of `send`.
     pub async fn wait<K, V, E>(
         &self,
         key: K,
@@ -90,7 +91,7 @@ impl SingleFlight {
         V: Clone + Send + Sync + 'static,
     {
         let hash = self.hasher.hash_one(&key);
-        // a call that is dropped takes the lock, so what was found outlives it
+        // Dropping a `Flight` takes the lock, so `found` must outlive the guard.
         let found;
         {
             let mut running = self.running.lock();
@@ -112,12 +113,12 @@ impl SingleFlight {
         Arc::new(Flight { key, answer, hash, running: Arc::clone(&self.running) })
     }
 
-    /// Reads under way.
+    /// Returns the number of reads in flight.
     pub fn len(&self) -> usize {
         self.running.lock().len()
     }
 
-    /// Nothing is under way.
+    /// Returns true if no read is in flight.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -155,7 +156,7 @@ mod tests {
         assert_eq!(shared_calls.len(), 2);
         other.abort();
         assert!(other.await.is_err());
-        assert_eq!(shared_calls.len(), 1, "nobody waits for the second read any more");
+        assert_eq!(shared_calls.len(), 1, "the second read has no waiters left");
         go.send_replace(true);
         let (first, second) = (first.await.expect("runs"), second.await.expect("runs"));
         assert_eq!(first, second);

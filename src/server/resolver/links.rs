@@ -1,16 +1,17 @@
-//! What a token stands for: the rules of its policies, roles, identities and templates, as far as they hold here
-//! (`spec/acl-and-tls.md` 4.3, 8).
+//! Collects the rules that apply to a token in this datacenter, from its policies, roles,
+//! identities and templated policies (`spec/acl-and-tls.md` 4.3, 8).
 
 use std::borrow::Borrow;
 use tribune_acl::templates::{NODE, SERVICE, Template};
 use tribune_types::acl::{AclPolicy, AclRole, AclToken, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 
-/// The list names the datacenter, or none at all.
+/// Returns true if the list is empty or contains `datacenter`.
 fn holds(datacenters: &[String], datacenter: &str) -> bool {
     datacenters.is_empty() || datacenters.iter().any(|known| known == datacenter)
 }
 
-/// The texts of all rules that a token stands for in `datacenter`. `policies` are those of the token and of its roles.
+/// Returns the source of all rules that apply to a token in `datacenter`. `policies` are those of
+/// the token and its roles.
 pub(super) fn texts<'a>(
     datacenter: &str,
     token: &AclToken,
@@ -34,7 +35,7 @@ pub(super) fn texts<'a>(
 
 type Parts<'a> = (&'a [ServiceIdentity], &'a [NodeIdentity], &'a [TemplatedPolicy]);
 
-/// The rules that identities and templates imply.
+/// Appends the rules of identities and templated policies.
 fn implied(datacenter: &str, (services, nodes, templates): Parts<'_>, texts: &mut Vec<String>) {
     let services = services.iter().filter(|identity| holds(&identity.datacenters, datacenter));
     texts.extend(services.map(|identity| SERVICE.policy(&identity.service_name).rules));

@@ -1,4 +1,4 @@
-//! Secrets that are looked up in this server's own state.
+//! Resolves tokens from this server's state store.
 
 use super::{Bounds, anonymous, authorizer, links};
 use parking_lot::RwLock;
@@ -12,19 +12,19 @@ use tribune_types::Result;
 use tribune_types::acl::{ANONYMOUS_SECRET, AclPolicy, AclRole, AclToken, SERVER_MANAGEMENT};
 use tribune_types::time::Timestamp;
 
-/// Number of independently locked parts; a power of two.
+/// Number of independently locked shards; a power of two.
 const SHARDS: usize = 16;
 
-/// What a secret stood for when it was looked up.
+/// A cached token resolution.
 struct Found {
     authorizer: Authorizer,
-    /// When the token ends.
+    /// When the token expires.
     end: Option<Timestamp>,
-    /// The rows that it was made of.
+    /// Watches on the rows that the authorizer was built from.
     watch: WatchSet,
 }
 
-/// Secrets and what they stand for, as long as the state says the same.
+/// Caches authorizers by secret ID until the underlying rows change.
 pub(super) struct Local {
     datacenter: String,
     primary: bool,
@@ -48,10 +48,10 @@ impl Local {
         &self.found[self.hasher.hash_one(secret) as usize % SHARDS]
     }
 
-    /// The permissions of a secret that the state knows.
+    /// Resolves a secret ID. Returns `None` if the state store has no such token.
     ///
     /// # Errors
-    /// Rules that cannot be read.
+    /// Returns an error if the rules of a policy cannot be parsed.
     pub(super) fn resolve(&self, store: &Store, secret: &str) -> Result<Option<Authorizer>> {
         let shard = self.shard(secret);
         if let Some(found) = shard.read().get(secret)
@@ -69,7 +69,8 @@ impl Local {
         Ok(Some(authorizer))
     }
 
-    /// What the permissions of a secret were made of when it was last resolved; nothing when it is not known.
+    /// Returns the watches from the last resolution of `secret`, or an empty set if it is not
+    /// cached.
     pub(super) fn rows(&self, secret: &str) -> WatchSet {
         self.shard(secret).read().get(secret).map_or_else(WatchSet::none, |found| found.watch.clone())
     }
@@ -80,7 +81,8 @@ impl Local {
         watch: &mut WatchSet,
         secret: &str,
     ) -> Result<Option<(Authorizer, Option<Timestamp>)>> {
-        // a random UUID that is made anew with every leader: guesses do not get nearer by timing
+        // The server management token is a random UUID that each new leader regenerates. Compare it
+        // in constant time.
         if let Some(entry) = state.system_metadata_watched(watch, SERVER_MANAGEMENT)
             && !entry.value.is_empty()
             && same_secret(&entry.value, secret)

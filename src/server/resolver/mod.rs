@@ -1,8 +1,8 @@
-//! From secrets to authorizers (`spec/acl-and-tls.md` 5).
+//! ACL token resolution: maps secret IDs to authorizers (`spec/acl-and-tls.md` 5).
 //!
-//! A server that has the tokens looks into its own state and keeps what it finds for as long as the rows that it was made of
-//! stay as they are, so a known secret costs one look into a map. Everybody else asks servers and believes the answer for a
-//! while ([`Remote`]).
+//! A server that stores tokens resolves them from its state and caches the result until the
+//! underlying rows change, so a known secret costs one map lookup. Other agents query the servers
+//! and cache the responses for a TTL ([`RemoteResolver`]).
 
 mod links;
 mod local;
@@ -28,13 +28,13 @@ use tribune_types::acl::{
 };
 use tribune_types::{Error, Result};
 
-/// From a secret to the permissions of its token.
+/// Time taken to resolve a token.
 static RESOLVE: Sample = Sample::new("acl.ResolveToken");
 
-/// Secrets that name a set of permissions and no token.
+/// Names of the root authorizers, which cannot be used as secrets.
 const ROOTS: [&str; 3] = ["allow", "deny", "manage"];
 
-/// Bounds of what is remembered: identities, parsed policies, authorizers (`spec/acl-and-tls.md` 5.3).
+/// Capacities of the ACL caches (`spec/acl-and-tls.md` 5.3).
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     identities: usize,
@@ -45,21 +45,21 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Those of a server.
+    /// Cache sizes for a server.
     pub const SERVER: Bounds = Bounds { identities: 10240, policies: 512, parsed: 512, authorizers: 1024, roles: 512 };
-    /// Those of a client agent.
+    /// Cache sizes for a client agent.
     pub const CLIENT: Bounds = Bounds { identities: 1024, policies: 128, parsed: 128, authorizers: 256, roles: 128 };
 }
 
-/// What can be decided about a secret without looking for a token.
+/// The result of resolving a secret without a token lookup.
 enum Known {
-    /// The permissions.
+    /// The secret resolves to this authorizer.
     Decided(Authorizer),
-    /// A token has to be found.
+    /// A token lookup is needed.
     Unknown,
 }
 
-/// What a secret stands for that needs no token.
+/// Resolves the cases that need no token lookup: disabled ACLs and the agent recovery token.
 struct Fixed {
     settings: AclSettings,
     /// The permissions of the recovery token.
@@ -86,7 +86,8 @@ impl Fixed {
     }
 }
 
-/// What the recovery token of an agent permits: its own endpoints, and to see the nodes (`spec/acl-and-tls.md` 2.3).
+/// Builds the authorizer of the agent recovery token: write on this agent and read on all nodes
+/// (`spec/acl-and-tls.md` 2.3).
 fn recovery(node: &str) -> Authorizer {
     let rule = |resource, prefix, label: &str, level| Rule {
         resource,
@@ -101,7 +102,7 @@ fn recovery(node: &str) -> Authorizer {
     Authorizer::new(&format!("agent-recovery:{node}"), Arc::new(permissions))
 }
 
-/// The secret that a request stands for that brings none.
+/// Maps an empty secret to the anonymous token's.
 fn or_anonymous(secret: &str) -> &str {
     if secret.is_empty() { ANONYMOUS_SECRET } else { secret }
 }
@@ -129,20 +130,21 @@ fn compiler(settings: &AclSettings, bounds: Bounds) -> Compiler {
 }
 
 impl Server {
-    /// Access control of this server.
+    /// Returns the server's ACL settings.
     pub fn acl(&self) -> &AclSettings {
         &self.config().acl
     }
 
-    /// The permissions of a secret.
+    /// Resolves a secret ID to its authorizer.
     ///
     /// # Errors
-    /// `ACL not found` for one that nobody has, and the other refusals of `spec/acl-and-tls.md` 2.2, 2.3 and 5.2.
+    /// Returns `ACL not found` for an unknown token, or another error from `spec/acl-and-tls.md`
+    /// 2.2, 2.3 and 5.2.
     pub fn resolve<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<Authorizer>> {
         Box::pin(async move {
             match self.resolve_here(secret)? {
                 Some(authorizer) => Ok(authorizer),
-                // boxed, so that what hardly ever happens does not make every request larger
+                // Boxed so that this rare path does not enlarge the future of every request.
                 None => {
                     let primary = Primary(self.clone());
                     Box::pin(self.inner.resolver.remote.resolve(or_anonymous(secret), &primary)).await
@@ -151,7 +153,7 @@ impl Server {
         })
     }
 
-    /// The permissions of a secret, if they can be told without asking another server.
+    /// Resolves a secret locally. Returns `None` if another server must be queried.
     pub(super) fn resolve_here(&self, secret: &str) -> Result<Option<Authorizer>> {
         let resolver = &self.inner.resolver;
         if let Known::Decided(authorizer) = resolver.fixed.look(secret)? {
@@ -167,23 +169,24 @@ impl Server {
         found.map(Some).ok_or_else(|| self.unknown(secret))
     }
 
-    /// The permissions of a secret as far as they are known here, and what wakes when they may have changed.
+    /// Resolves a secret locally, and returns a watch that fires when its permissions may have
+    /// changed.
     ///
     /// # Errors
-    /// As [`Server::resolve`].
+    /// Returns the same errors as [`Server::resolve`].
     pub(super) fn caller(&self, secret: &str) -> Result<(Option<Authorizer>, WatchSet)> {
         let authorizer = self.resolve_here(secret)?;
         Ok((authorizer, self.inner.resolver.local.rows(or_anonymous(secret))))
     }
 
-    /// A secret that is not here is that of no token: this is the primary datacenter, or its tokens have been copied.
-    /// Until the first of them are here, or while they cannot be copied, the primary is asked.
+    /// Returns true if the local state has every token, because this is the primary datacenter or
+    /// tokens have been replicated. Otherwise unknown secrets are resolved in the primary.
     fn knows_all_tokens(&self) -> bool {
         let copied = || self.store().snapshot().acl_token_by_secret(&mut WatchSet::none(), ANONYMOUS_SECRET).0 > 0;
         self.acl().is_primary() || (self.has_tokens() && copied())
     }
 
-    /// The refusal of a secret that nobody has.
+    /// Builds the error for an unknown secret.
     fn unknown(&self, secret: &str) -> Error {
         let unprepared = self.acl().is_primary() && self.store().snapshot().acl_bootstrap_index().is_none();
         if unprepared && secret != ANONYMOUS_SECRET {
@@ -194,7 +197,7 @@ impl Server {
     }
 }
 
-/// Asks the servers of the primary datacenter.
+/// Fetches ACL objects from the primary datacenter.
 struct Primary(Server);
 
 impl Ask for Primary {
@@ -226,13 +229,14 @@ impl Ask for Primary {
     }
 }
 
-/// The permissions of a token with these links.
+/// Compiles rule sources into the authorizer of a token.
 fn authorizer(compiler: &Compiler, accessor: &str, texts: Vec<String>) -> Result<Authorizer> {
     let permissions = compiler.permissions(texts.iter().map(String::as_str))?;
     Ok(Authorizer::new(accessor, permissions))
 }
 
-/// The anonymous token before it has been made: it has the default policy and nothing else.
+/// Returns the anonymous token's authorizer for the time before the token exists. Only the default
+/// policy applies.
 fn anonymous(compiler: &Compiler) -> Result<Authorizer> {
     authorizer(compiler, ANONYMOUS, Vec::new())
 }

@@ -1,4 +1,5 @@
-//! Secrets that other servers are asked about; their answers are believed for a while (`spec/acl-and-tls.md` 5.3, 5.4).
+//! Resolves tokens by querying servers, with TTL caching and the down policy (`spec/acl-and-tls.md`
+//! 5.3, 5.4).
 
 use super::{Bounds, Fixed, Known, RESOLVE, authorizer, compiler, links, or_anonymous};
 use crate::SingleFlight;
@@ -19,24 +20,23 @@ use tribune_types::acl::{
 use tribune_types::time::Timestamp;
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
-/// Tokens that were still known when they were looked for, and those that others were asked about.
 static KNOWN: Counter = Counter::new("acl.token.cache_hit");
 static ASKED: Counter = Counter::new("acl.token.cache_miss");
 
-/// How long ACLs count as off after servers have said so.
+/// How long ACLs are treated as disabled after the servers report that they are.
 const DISABLED_FOR: Duration = Duration::from_secs(30);
 
-/// Who is asked.
+/// The RPC client that fetches ACL objects.
 pub trait Ask: Sync {
-    /// The token of a secret.
+    /// Fetches a token by its secret ID.
     fn token(&self, args: AclTokenGetRequest) -> BoxFuture<'static, Result<AclTokenResponse>>;
-    /// Policies that the caller's token is linked to.
+    /// Fetches policies linked to the caller's token.
     fn policies(&self, args: AclPolicyBatchGetRequest) -> BoxFuture<'static, Result<AclPolicyBatchResponse>>;
-    /// Roles that the caller's token is linked to.
+    /// Fetches roles linked to the caller's token.
     fn roles(&self, args: AclRoleBatchGetRequest) -> BoxFuture<'static, Result<AclRoleBatchResponse>>;
 }
 
-/// Something that was told, and when.
+/// A cached value and when it was fetched.
 #[derive(Clone)]
 struct Remembered<T> {
     value: T,
@@ -53,7 +53,7 @@ impl<T> Remembered<T> {
     }
 }
 
-/// The permissions of a secret and how long they hold without another look at what they were made of.
+/// A cached authorizer, valid until the first of its inputs expires.
 struct Ready {
     authorizer: Authorizer,
     until: Instant,
@@ -63,11 +63,11 @@ struct Ready {
 /// Why a token cannot be resolved.
 #[derive(Clone)]
 enum Trouble {
-    /// Nobody has it.
+    /// The token does not exist or is not valid here.
     NotFound(Error),
-    /// ACLs are off where they are kept.
+    /// The servers have ACLs disabled.
     Disabled,
-    /// Nobody answered.
+    /// No server responded.
     Away(Error),
 }
 
@@ -85,7 +85,7 @@ impl Trouble {
 type Policies = Vec<Arc<AclPolicy>>;
 type Roles = Vec<Arc<AclRole>>;
 
-/// A cache of what servers have told of tokens, policies and roles. Clones share it.
+/// Resolves tokens through servers and caches tokens, policies and roles. Clones share the caches.
 #[derive(Clone)]
 pub struct Remote {
     inner: Arc<Inner>,
@@ -103,7 +103,7 @@ struct Inner {
 }
 
 impl Remote {
-    /// A cache of this size.
+    /// Creates a resolver with these cache sizes.
     pub fn new(settings: AclSettings, bounds: Bounds) -> Remote {
         let compiler = Arc::new(compiler(&settings, bounds));
         Remote::with_compiler(settings, bounds, compiler)
@@ -128,10 +128,10 @@ impl Remote {
         &self.inner.fixed.settings
     }
 
-    /// The permissions of a secret.
+    /// Resolves a secret ID. If no server responds, the down policy applies.
     ///
     /// # Errors
-    /// `ACL not found`, and what else servers say of it. While nobody answers the down policy decides.
+    /// Returns `ACL not found` for an unknown token, or the error with which the servers reject it.
     pub async fn resolve(&self, secret: &str, ask: &dyn Ask) -> Result<Authorizer> {
         if let Known::Decided(authorizer) = self.inner.fixed.look(secret)? {
             return Ok(authorizer);
@@ -166,7 +166,7 @@ impl Remote {
         }
     }
 
-    /// What holds for a token of which nothing is known while nobody answers.
+    /// Returns the authorizer that the down policy gives an uncached token.
     fn down(&self) -> Authorizer {
         let base = match self.settings().down_policy {
             DownPolicy::Allow => Base::Allow,
@@ -176,12 +176,12 @@ impl Remote {
         Authorizer::of_base("", base)
     }
 
-    /// Old answers are better than none.
+    /// Returns true if expired cache entries are used while the servers are unreachable.
     fn extends(&self) -> bool {
         matches!(self.settings().down_policy, DownPolicy::ExtendCache | DownPolicy::AsyncCache)
     }
 
-    /// Old answers are used while new ones are on their way.
+    /// Returns true if expired cache entries are used while they are refreshed in the background.
     fn hurries(&self) -> bool {
         self.settings().down_policy == DownPolicy::AsyncCache
     }
@@ -217,7 +217,7 @@ impl Remote {
         Ok(authorizer)
     }
 
-    /// The token of a secret and when that was told.
+    /// Returns the token for a secret and when it was fetched.
     async fn token(&self, secret: &str, ask: &dyn Ask) -> Result<(Arc<AclToken>, Instant), Trouble> {
         let known = self.inner.tokens.lock().get(secret).cloned();
         if let Some(known) = &known
@@ -240,7 +240,7 @@ impl Remote {
         match (fetch.await, known) {
             (Ok(token), _) => Ok((token, Instant::now())),
             (Err(Trouble::Away(error)), Some(known)) if self.extends() => {
-                tracing::warn!(target: "agent.acl", %error, "Using an old answer about a token");
+                tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL token, using the expired cache entry");
                 let token = Arc::clone(&known.value);
                 self.inner.tokens.lock().insert(secret.into(), Remembered::now(known.value));
                 Ok((token, Instant::now()))
@@ -249,7 +249,7 @@ impl Remote {
         }
     }
 
-    /// Asks for a token; equal questions at the same time are one.
+    /// Fetches a token. Concurrent requests for the same one are coalesced.
     fn fetch_token(&self, secret: &str, ask: &dyn Ask) -> BoxFuture<'static, Result<Arc<AclToken>, Trouble>> {
         let args = AclTokenGetRequest {
             datacenter: self.settings().datacenter.clone(),
@@ -285,7 +285,7 @@ impl Remote {
         Ok(token)
     }
 
-    /// Roles by id, those that exist, and when the oldest of them was told.
+    /// Returns the existing roles among `ids`, and when the oldest was fetched.
     async fn roles(
         &self,
         secret: &str,
@@ -300,7 +300,7 @@ impl Remote {
         self.linked(&self.inner.roles, self.settings().role_ttl, ids, |role: &AclRole| &role.id, ask).await
     }
 
-    /// Policies by id, those that exist, and when the oldest of them was told.
+    /// Returns the existing policies among `ids`, and when the oldest was fetched.
     async fn policies(
         &self,
         secret: &str,
@@ -315,7 +315,7 @@ impl Remote {
         self.linked(&self.inner.policies, self.settings().policy_ttl, ids, |policy: &AclPolicy| &policy.id, ask).await
     }
 
-    /// What a token is linked to: what is known and fresh, and what is asked for now.
+    /// Returns linked objects from the cache, fetching those that are missing or expired.
     async fn linked<T: Send + Sync + 'static>(
         &self,
         cache: &Mutex<Recent<String, Remembered<Arc<T>>>>,
@@ -351,7 +351,7 @@ impl Remote {
                     }
                 }
                 Err(Trouble::Away(error)) if self.extends() && known => {
-                    tracing::warn!(target: "agent.acl", %error, "Using old answers about policies");
+                    tracing::warn!(target: "agent.acl", %error, "failed to refresh ACL policies or roles, using expired cache entries");
                     found.extend(old.into_iter().map(|told| Remembered::now(told.value)));
                     let mut cache = cache.lock();
                     for told in &found {
@@ -366,7 +366,7 @@ impl Remote {
     }
 }
 
-/// Any server may answer, in the name of the token itself.
+/// Returns options for a stale query that is authorized by the token itself.
 fn options(secret: &str) -> QueryOptions {
     QueryOptions { token: secret.to_owned(), allow_stale: true, ..QueryOptions::default() }
 }

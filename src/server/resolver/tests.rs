@@ -1,4 +1,4 @@
-//! A client agent's cache of answers about tokens, and a server's look into its own state.
+//! Tests for remote token resolution on client agents and local resolution on servers.
 
 use super::*;
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ fn reads(authorizer: &Authorizer, key: &str) -> bool {
     authorizer.allows(Resource::Key, Access::Read, key)
 }
 
-/// Servers as they should be, or what they refuse; counts what it is asked.
+/// State of the fake servers: their data, an optional error to return, and a log of requests.
 #[derive(Default)]
 struct Servers {
     token: Option<AclToken>,
@@ -169,14 +169,14 @@ async fn a_secret_that_nobody_has_is_refused_and_not_remembered() {
     assert_eq!(error, Error::unknown_token());
     servers.change(|servers| servers.refusal = Some("No cluster leader"));
     let who = remote.resolve("s", &servers).await.expect("the down policy decides");
-    assert!(!reads(&who, "a"), "the old answer was forgotten");
+    assert!(!reads(&who, "a"), "the cache entry was evicted");
     servers.change(|servers| servers.refusal = Some("rpc error making call: ACL not found"));
     assert_eq!(remote.resolve("s", &servers).await.expect_err("gone").text, "ACL not found");
 }
 
 #[tokio::test]
 async fn without_servers_the_down_policy_decides() {
-    // policy, key a with an old answer, key a without one, operator without one
+    // Down policy, key `a` readable with a cached token, and with an uncached one.
     let cases = [
         (DownPolicy::ExtendCache, true, false),
         (DownPolicy::AsyncCache, true, false),
@@ -208,7 +208,7 @@ async fn a_token_of_another_datacenter_says_so() {
         servers.source_datacenter = "dc2";
         servers.token.as_mut().expect("one").local = true;
     });
-    let error = remote.resolve("s", &servers).await.expect_err("refused").text;
+    let error = remote.resolve("s", &servers).await.expect_err("rejected").text;
     assert_eq!(error, "Permission denied: This is a local token in datacenter \"dc2\"");
 }
 
@@ -217,7 +217,7 @@ async fn a_token_whose_time_is_over_is_unknown() {
     let (remote, servers) = (remote(|_| {}), servers());
     let over = Timestamp::now().plus(GoDuration::millis(-1));
     servers.change(|servers| servers.token.as_mut().expect("one").expiration_time = Some(over));
-    assert_eq!(remote.resolve("s", &servers).await.expect_err("refused").text, "ACL not found");
+    assert_eq!(remote.resolve("s", &servers).await.expect_err("rejected").text, "ACL not found");
 }
 
 #[tokio::test]
@@ -239,7 +239,7 @@ async fn some_secrets_need_no_servers() {
     let (remote, servers) = (remote(|settings| settings.tokens = tokens), servers());
     servers.change(|servers| servers.refusal = Some("No known Consul servers"));
     for root in ["allow", "deny", "manage"] {
-        let error = remote.resolve(root, &servers).await.expect_err("refused");
+        let error = remote.resolve(root, &servers).await.expect_err("rejected");
         assert_eq!((error.text.as_str(), error.kind), ("Cannot resolve root ACL", None));
     }
     let who = remote.resolve("recovery", &servers).await.expect("known");
@@ -249,7 +249,7 @@ async fn some_secrets_need_no_servers() {
     assert!(servers.take_asked().is_empty());
 }
 
-/// A store with what it is given, at rising indexes.
+/// A state store and a local resolver. Commands are applied at increasing indexes.
 struct Scene {
     store: Store,
     index: u64,

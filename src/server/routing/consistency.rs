@@ -1,4 +1,4 @@
-//! Who may answer a request now: the leader under its lease, the leader after asking a quorum, or anyone
+//! Read consistency modes: default (leader lease), consistent (ReadIndex) and stale
 //! (`spec/semantics.md` 11).
 
 use crate::Server;
@@ -9,14 +9,14 @@ use tribune_types::{Error, GoDuration, Index, QueryMeta, QueryOptions, Result};
 pub(super) static QUERY: Counter = Counter::new("rpc.query");
 static CONSISTENT_READ: Sample = Sample::new("rpc.consistentRead");
 
-/// What a read asks of the server that answers it.
+/// What a read requires of the server that handles it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consistency {
-    /// It has a state, from a leader or from its disk.
+    /// The server has state, from a leader or from disk.
     Stale,
-    /// It leads and holds the lease.
+    /// The server is the leader and holds the lease.
     Lease,
-    /// A quorum confirms that it leads.
+    /// A quorum confirms the server's leadership (ReadIndex).
     Quorum,
 }
 
@@ -31,7 +31,7 @@ impl From<&QueryOptions> for Consistency {
 }
 
 impl Server {
-    /// A read may pass without waiting for anything.
+    /// Returns true if a read in this mode can be served without waiting.
     pub(super) fn admits_at_once(&self, mode: Consistency) -> bool {
         match mode {
             Consistency::Stale => self.raft().staleness().is_some(),
@@ -40,11 +40,11 @@ impl Server {
         }
     }
 
-    /// Lets a read pass as soon as this server may answer it in the mode that it asks for.
+    /// Waits until this server may serve a read in the given mode.
     ///
     /// # Errors
-    /// `No cluster leader` when this server does not lead, or has no state for a stale read; `Not ready to serve consistent
-    /// reads` after the hold time.
+    /// Returns `No cluster leader` if this server is not the leader or, for a stale read, has no
+    /// state. Returns `Not ready to serve consistent reads` after the hold timeout.
     pub(crate) async fn admit(&self, mode: Consistency) -> Result<()> {
         QUERY.add(1);
         match mode {
@@ -90,7 +90,7 @@ impl Server {
         }
     }
 
-    /// What an answer says about itself. `token` is the caller's: the anonymous one is not told of filtered rows.
+    /// Builds the query metadata of a response. ACL filtering is not reported to anonymous callers.
     pub(crate) fn meta(&self, index: Index, filtered: bool, token: &str) -> QueryMeta {
         let raft = self.raft();
         let leads = raft.is_leader();

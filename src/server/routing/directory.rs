@@ -1,4 +1,5 @@
-//! Where the servers of the datacenter are, by node id: addresses come from gossip, whatever the raft log once knew.
+//! Maps node IDs to the local servers. Addresses from gossip take precedence over those in the Raft
+//! configuration.
 
 use crate::membership::members::{Member, Members};
 use parking_lot::Mutex;
@@ -10,12 +11,12 @@ use tokio::sync::watch;
 /// The servers of the datacenter by node id.
 pub(crate) type ServersById = BTreeMap<String, Arc<Member>>;
 
-/// Looks servers up; the list is made anew after gossip has changed.
+/// Server lookup by node ID. The cached list is rebuilt when gossip changes.
 pub(crate) struct Directory {
     members: Arc<dyn Members>,
     changes: watch::Receiver<u64>,
     made: Mutex<Option<(u64, Arc<ServersById>)>>,
-    /// Where servers said that they are when they opened a link.
+    /// Addresses that servers announced when they opened a Raft connection.
     met: Mutex<BTreeMap<String, SocketAddr>>,
 }
 
@@ -25,7 +26,8 @@ impl Directory {
         Directory { members, changes, made: Mutex::default(), met: Mutex::default() }
     }
 
-    /// All servers that are known. Of two members with one id the living one counts, then the one that was there before.
+    /// Returns all known servers. If two members share an ID, a live one wins, then the earlier
+    /// one.
     pub(crate) fn servers(&self) -> Arc<ServersById> {
         let now = *self.changes.borrow();
         let mut made = self.made.lock();
@@ -53,18 +55,18 @@ impl Directory {
         servers
     }
 
-    /// The server with this node id.
+    /// Returns the server with this node ID.
     pub(crate) fn server(&self, id: &str) -> Option<Arc<Member>> {
         self.servers().get(id).cloned()
     }
 
-    /// Notes where a server of the cluster says that it is.
+    /// Records the address that a server announced.
     pub(crate) fn met(&self, id: &str, address: SocketAddr) {
         self.met.lock().insert(id.to_owned(), address);
     }
 
-    /// Address of the server port of the server with this node id. A server that has moved may have opened a link from its
-    /// new address before gossip believes that it is back: where gossip has seen it last counts least.
+    /// Returns a server's RPC address. Unless gossip has the server alive, its announced address
+    /// wins, because a server that moved may connect before gossip notices.
     pub(crate) fn address(&self, id: &str) -> Option<SocketAddr> {
         let member = self.server(id);
         match &member {

@@ -1,8 +1,8 @@
-//! Who answers a request: this server, the leader, or a server of another datacenter; and how often that is tried
-//! (`spec/semantics.md` 11.2, `spec/rpc.md` 7).
+//! RPC forwarding and retries. A request is handled locally, by the leader, or by a server in
+//! another datacenter (`spec/semantics.md` 11.2, `spec/rpc.md` 7).
 //!
-//! A read may be asked again whenever it brought no answer. A write is asked again only when it is proven that nothing was
-//! applied: nothing was sent, or the other side said that it does not lead.
+//! A read may be retried whenever it got no response. A write is retried only if it provably was
+//! not applied: nothing was sent, or the other server reported that it is not the leader.
 
 use super::consistency::{Consistency, QUERY};
 use crate::Server;
@@ -22,28 +22,28 @@ use tribune_telemetry::metrics::counter_labels;
 use tribune_types::requests::Request;
 use tribune_types::{Error, ErrorKind, QueryOptions, Result};
 
-/// Who answers.
+/// The server that handles a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Target {
     /// This server.
     Here,
     /// The leader.
     Leader {
-        /// Its node id.
+        /// The leader's node ID.
         id: String,
-        /// Its server port.
+        /// The leader's RPC address.
         address: SocketAddr,
     },
     /// Any server of this other datacenter.
     Elsewhere(String),
 }
 
-/// Why an attempt brought no answer.
+/// Why an attempt failed.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
-    /// This server refused.
+    /// A local error.
     Own(Error),
-    /// Another server refused or could not be asked.
+    /// Another server returned an error or was unreachable.
     Call(CallError),
 }
 
@@ -67,30 +67,31 @@ impl From<Failure> for Error {
     }
 }
 
-/// A request as far as it decides who answers it.
+/// The parts of a request that determine its routing.
 #[derive(Clone, Copy)]
 pub(crate) struct Addressed<'a> {
-    /// Who answers it in its datacenter.
+    /// Which server in the target datacenter handles the request.
     pub(crate) answered_by: AnsweredBy,
-    /// Where it goes; empty for the own one.
+    /// The target datacenter; empty for the local one.
     pub(crate) datacenter: &'a str,
-    /// The options of a read; one without options is a write.
+    /// The query options of a read, or `None` for a write.
     pub(crate) query: Option<&'a QueryOptions>,
 }
 
 impl<'a> Addressed<'a> {
-    /// A call of a method.
+    /// Returns the routing of a method call.
     pub(crate) fn call<M: Endpoint>(args: &'a M::Args) -> Addressed<'a> {
         Addressed { answered_by: M::ANSWERED_BY, datacenter: args.datacenter(), query: args.query() }
     }
 
-    /// A read.
+    /// Returns the routing of a read.
     pub(crate) fn read(read: &'a dyn AnyRead) -> Addressed<'a> {
         let (answered_by, query) = (read.about().answered_by, Some(read.options()));
         Addressed { answered_by, datacenter: read.datacenter(), query }
     }
 
-    /// What it asks of the server that answers it; nothing unless it reads the replicated state.
+    /// Returns the required consistency mode, or `None` if the request does not read replicated
+    /// state.
     fn consistency(&self) -> Option<Consistency> {
         match (self.answered_by, self.query?) {
             (AnsweredBy::Leader, query) => Some(query.into()),
@@ -99,7 +100,7 @@ impl<'a> Addressed<'a> {
         }
     }
 
-    /// Counts one that was taken up at once, as [`Server::admit`] does with the others.
+    /// Counts a query that took the fast path. [`Server::admit`] counts the others.
     pub(crate) fn count(&self) {
         if self.consistency().is_some() {
             QUERY.add(1);
@@ -107,17 +108,17 @@ impl<'a> Addressed<'a> {
     }
 }
 
-/// What holds for each attempt at a request.
+/// Settings that apply to every attempt of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt {
-    /// It may be asked again when nobody knows what became of it.
+    /// Whether the request is a read, and so is safe to retry if its outcome is unknown.
     read: bool,
-    /// Longest wait for the answer.
+    /// Timeout for the response.
     timeout: Duration,
 }
 
 impl Attempt {
-    /// At a request with these options; one without options is a write.
+    /// Derives the settings from the query options, which are `None` for a write.
     pub(crate) fn new(server: &Server, query: Option<&QueryOptions>) -> Attempt {
         let timeout = match blocking(server, query) {
             Some(wait) => wait + wait / 16 + server.config().rpc_hold_timeout,
@@ -127,13 +128,13 @@ impl Attempt {
     }
 }
 
-/// How long a request wants to wait for a change.
+/// Returns the wait time if the request is a blocking query.
 fn blocking(server: &Server, query: Option<&QueryOptions>) -> Option<Duration> {
     let query = query.filter(|query| query.min_query_index > 0)?;
     Some(wait_time(server.config(), query.max_query_time.to_std()))
 }
 
-/// The time for further attempts at a request.
+/// Retry state of a request.
 struct Attempts {
     read: bool,
     retry: Retry,
@@ -151,7 +152,8 @@ impl Attempts {
         }
     }
 
-    /// Waits before another attempt; false when there will be none. A change of the leader ends the wait.
+    /// Backs off before a retry, or returns false if there should be none. A leader change ends the
+    /// backoff early.
     async fn again(&mut self, failure: &Failure) -> bool {
         if !failure.is_retryable(self.read) || *self.leaving.borrow() {
             return false;
@@ -164,19 +166,19 @@ impl Attempts {
     }
 }
 
-/// An answer to a call.
+/// The response to a call.
 pub(crate) enum Answered<T> {
-    /// Of this server.
+    /// A typed reply from this server.
     Here(T),
-    /// Of another one, encoded.
+    /// An encoded reply from another server.
     There(Bytes),
 }
 
 impl Server {
-    /// Who answers a request now.
+    /// Selects the server that should handle a request now.
     ///
     /// # Errors
-    /// `No cluster leader`, `Raft leader not found in server lookup mapping`.
+    /// Returns an error if there is no leader or its address is unknown.
     fn target(&self, request: Addressed<'_>) -> Result<Target> {
         let Addressed { answered_by, datacenter, query } = request;
         if answered_by == AnsweredBy::Here {
@@ -205,21 +207,23 @@ impl Server {
         }
     }
 
-    /// This server answers a request and need not wait before: the usual case, which needs nothing for further attempts.
+    /// Returns true if this server can handle the request without waiting. This fast path needs no
+    /// retry state.
     pub(crate) fn answers_at_once(&self, request: Addressed<'_>) -> bool {
         request.consistency().is_none_or(|mode| self.admits_at_once(mode))
             && matches!(self.target(request), Ok(Target::Here))
     }
 
-    /// When a read that waits has waited long enough, if equal ones may share its answer. One that asks for confirmation must
-    /// not be given what was confirmed for another.
+    /// Returns the deadline of a blocking query that may share a forwarded call. Consistent reads
+    /// may not, because each needs its own leadership confirmation.
     pub(crate) fn shared_until(&self, options: &QueryOptions) -> Option<Instant> {
         let shared = options.min_query_index > 0 && !options.require_consistent;
         shared.then(|| Instant::now() + wait_time(self.config(), options.max_query_time.to_std()))
     }
 
-    /// Readies a request for the datacenter that answers it: one that is for the primary says so, and one that goes elsewhere
-    /// does not bring a secret along that is known to hold only here. True when it was changed.
+    /// Prepares a request for forwarding. Redirects it to the primary datacenter if the method
+    /// requires that, and strips a local token from a request that leaves this datacenter. Returns
+    /// true if the request changed.
     pub(crate) fn address<M: Endpoint>(&self, args: &mut M::Args) -> bool {
         let config = self.config();
         let own = args.datacenter().is_empty() || args.datacenter() == config.datacenter;
@@ -241,7 +245,7 @@ impl Server {
         !secret.is_empty() && token.is_some_and(|token| token.local)
     }
 
-    /// Calls a method in the primary datacenter, once.
+    /// Calls a method in the primary datacenter, without waiting to retry.
     pub(crate) async fn ask_primary<M: Method>(&self, mut args: M::Args) -> Result<M::Reply> {
         let primary = self.config().acl.primary_datacenter.clone();
         if let Some(datacenter) = args.datacenter_mut() {
@@ -250,11 +254,11 @@ impl Server {
         self.ask_datacenter::<M>(primary, &args).await
     }
 
-    /// Finds out who answers a request and has them `ask`ed: the one loop that tries, waits and tries again. It ends with the first
-    /// answer, with a failure after which another attempt is not safe or of no use, or with the time for attempts.
+    /// The retry loop: routes a request and calls `send` with its target. It stops at the first
+    /// response, at a failure that is unsafe or pointless to retry, or at the hold timeout.
     ///
     /// # Errors
-    /// The last failure.
+    /// Returns the last failure.
     pub(crate) async fn persist<T, F>(
         &self,
         request: Addressed<'_>,
@@ -280,15 +284,15 @@ impl Server {
         }
     }
 
-    /// Waits until it is clear who answers, and if that is this server until it may; after an attempt that failed first for the
-    /// time of another one.
+    /// Waits until there is a target and, if it is this server, until the consistency mode is
+    /// satisfied. Backs off first if the previous attempt failed.
     fn route<'a>(
         &'a self,
         request: Addressed<'a>,
         attempts: &'a mut Attempts,
         mut failure: Option<Failure>,
     ) -> BoxFuture<'a, Result<Target>> {
-        // boxed, so that it is not a part of the future of each method
+        // Boxed to keep this out of each method's future.
         Box::pin(async move {
             loop {
                 if let Some(failure) = failure.take()
@@ -309,7 +313,7 @@ impl Server {
         })
     }
 
-    /// Has a call answered by who is to. `body` is the encoded request, if there is one.
+    /// Handles a call locally or forwards it. `body` is the encoded request, if available.
     pub(crate) async fn answer_call<M: Endpoint>(
         &self,
         args: &M::Args,
@@ -325,7 +329,7 @@ impl Server {
         self.persist(Addressed::call::<M>(args), ask).await
     }
 
-    /// Calls a method wherever it is to be answered.
+    /// Calls a method on whichever server should handle it.
     pub(crate) async fn call_anywhere<M: Endpoint>(&self, mut args: M::Args) -> Result<M::Reply> {
         self.address::<M>(&mut args);
         match self.answer_call::<M>(&args, None).await? {
@@ -334,7 +338,7 @@ impl Server {
         }
     }
 
-    /// Answers a read wherever it is to be answered.
+    /// Serves a read on whichever server should handle it.
     pub(crate) fn answer_anywhere(&self, mut read: Box<dyn AnyRead>) -> BoxFuture<'_, Result<Answer<Body>>> {
         read.address(self);
         let request = Addressed::read(&*read);
@@ -354,7 +358,7 @@ impl Server {
         })
     }
 
-    /// Has another server answer a read. Equal ones that wait share one call.
+    /// Forwards a read. Identical blocking queries share one call.
     async fn fetch(&self, target: Target, read: &dyn AnyRead, attempt: Attempt) -> Result<Answer<Body>, Failure> {
         let options = read.options();
         let Some(deadline) = self.shared_until(options) else {
@@ -375,7 +379,7 @@ impl Server {
         read.decode(&reply).map_err(Failure::Own)
     }
 
-    /// Calls a method in another datacenter, once.
+    /// Calls a method in another datacenter, without waiting to retry.
     pub(crate) async fn ask_datacenter<M: Method>(&self, datacenter: String, args: &M::Args) -> Result<M::Reply> {
         let attempt = Attempt::new(self, args.query());
         let body = wire::encode(args)?;
@@ -383,7 +387,7 @@ impl Server {
         wire::decode_reply::<M>(&reply)
     }
 
-    /// One attempt at another server.
+    /// Makes one forwarding attempt.
     pub(crate) fn relay<'a>(
         &'a self,
         target: &'a Target,
@@ -400,7 +404,7 @@ impl Server {
                     tokio::select! {
                         reply = call => reply.map_err(Failure::Call),
                         () = self.superseded(id, read) => {
-                            // the session to a leader that nobody hears is of no use
+                            // Drop the connection to a leader that has gone silent.
                             self.connections().forget(*address);
                             Err(Failure::Call(CallError::Broken("the leader is gone".into())))
                         }
@@ -411,7 +415,7 @@ impl Server {
         })
     }
 
-    /// Asks the servers of another datacenter, each at most once, until one has been reached.
+    /// Tries each server of another datacenter at most once, until one responds.
     async fn relay_elsewhere(
         &self,
         datacenter: &str,
@@ -450,8 +454,8 @@ impl Server {
         }
     }
 
-    /// Returns when the leader that works on a call has been replaced or is not heard any more. What became of a write cannot
-    /// be told then; an answer that is on its way is waited for.
+    /// Completes when the leader handling a call has been replaced or gone silent. The outcome of a
+    /// write is then unknown, so it gets a short grace period for a response in flight.
     async fn superseded(&self, id: &str, read: bool) {
         let hold = self.config().rpc_hold_timeout;
         let mut elections = self.raft().elections();

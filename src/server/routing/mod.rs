@@ -1,4 +1,4 @@
-//! Who answers a request: this server, the leader of its datacenter, or a server of another one.
+//! Routes requests to this server, the local leader, or a server in another datacenter.
 
 pub mod consistency;
 pub mod directory;

@@ -1,5 +1,5 @@
-//! The way to other datacenters (`spec/semantics.md` 16.3, 23): which there are, how far they are, and which servers of
-//! theirs answer.
+//! Routing to other datacenters (`spec/semantics.md` 16.3, 23): tracks their servers, distances and
+//! availability.
 
 use crate::membership::members::Member;
 use parking_lot::Mutex;
@@ -20,18 +20,18 @@ use tribune_types::{Error, Result};
 pub struct RemoteServer {
     /// Node name without the datacenter.
     pub name: String,
-    /// Its name in the WAN pool.
+    /// Member name in the WAN pool.
     pub wan_name: String,
     /// Datacenter.
     pub datacenter: String,
-    /// Address of its server port.
+    /// RPC address.
     pub address: SocketAddr,
-    /// The WAN pool believes that it answers.
+    /// Whether the WAN pool considers the server alive.
     pub alive: bool,
 }
 
 impl RemoteServer {
-    /// Its server port, as a server of its datacenter.
+    /// Returns the RPC destination, with the datacenter and node name.
     pub fn destination(&self) -> Destination {
         Destination {
             address: self.address,
@@ -41,7 +41,7 @@ impl RemoteServer {
     }
 }
 
-/// Servers by datacenter, each list in the order in which they are asked.
+/// Servers by datacenter, in the order in which they are tried.
 type Routes = BTreeMap<String, Vec<Arc<RemoteServer>>>;
 
 /// The datacenters and their servers.
@@ -53,7 +53,8 @@ pub struct Router {
 }
 
 impl Router {
-    /// The router of a server in `datacenter`; without a pool there is no other datacenter.
+    /// Creates the router of a server in `datacenter`. Without a WAN pool it knows no other
+    /// datacenters.
     pub(crate) fn new(datacenter: &str, node: &str, wan: Option<Pool>) -> Router {
         let wan = wan.map(|pool| {
             let changes = pool.changes();
@@ -62,7 +63,7 @@ impl Router {
         Router { datacenter: datacenter.to_owned(), node: node.to_owned(), wan, routes: Mutex::default() }
     }
 
-    /// Looks at the routes, brought up to date first.
+    /// Refreshes the routes if gossip has changed, then calls `f` with them.
     fn with_routes<T>(&self, look: impl FnOnce(&mut Routes) -> T) -> T {
         let mut routes = self.routes.lock();
         if let Some((pool, changes)) = &self.wan {
@@ -76,7 +77,8 @@ impl Router {
         look(&mut routes.1)
     }
 
-    /// Names of all datacenters, the own one first, then by distance; those of unknown distance come last, by name.
+    /// Returns all datacenters: the local one first, then by distance. Those of unknown distance
+    /// come last, by name.
     pub fn datacenters(&self) -> Vec<String> {
         let mut others: Vec<(f64, String)> = self
             .known()
@@ -93,12 +95,12 @@ impl Router {
         self.datacenters().split_off(1)
     }
 
-    /// There is, or was, a server of this datacenter.
+    /// Returns true if `datacenter` is the local one or has a known server, alive or not.
     pub fn knows(&self, datacenter: &str) -> bool {
         datacenter == self.datacenter || self.with_routes(|routes| routes.contains_key(datacenter))
     }
 
-    /// The servers of a datacenter in the order in which they are asked.
+    /// Returns a datacenter's servers in the order in which they are tried.
     pub fn servers(&self, datacenter: &str) -> Vec<Arc<RemoteServer>> {
         self.with_routes(|routes| routes.get(datacenter).cloned().unwrap_or_default())
     }
@@ -107,10 +109,10 @@ impl Router {
         self.with_routes(|routes| routes.clone())
     }
 
-    /// The server of another datacenter that gets the next call: the first living one.
+    /// Returns the first live server of another datacenter.
     ///
     /// # Errors
-    /// `No path to datacenter`, `Remote DC has no server currently reachable`.
+    /// Returns an error if the datacenter is unknown or has no live server.
     pub fn route(&self, datacenter: &str) -> Result<Arc<RemoteServer>> {
         let servers = self.servers(datacenter);
         if servers.is_empty() {
@@ -120,7 +122,7 @@ impl Router {
         living.ok_or_else(Error::datacenter_away)
     }
 
-    /// A call to this server failed: others are asked before it.
+    /// Moves a server to the end of its list after a failed call.
     pub fn failed(&self, server: &RemoteServer) {
         self.with_routes(|routes| {
             let Some(servers) = routes.get_mut(&server.datacenter) else { return };
@@ -131,7 +133,7 @@ impl Router {
         });
     }
 
-    /// Round trip in seconds to the servers in the middle of a datacenter; infinite when it cannot be told.
+    /// Returns the median round-trip time to the servers in seconds, or infinity if it is unknown.
     fn median(&self, servers: &[Arc<RemoteServer>]) -> f64 {
         let Some((pool, _)) = &self.wan else { return f64::INFINITY };
         let own = pool.coordinate();
@@ -182,7 +184,8 @@ fn present(pool: &Pool) -> Vec<RemoteServer> {
     servers.collect()
 }
 
-/// New routes from what gossip knows now: known servers keep their place, new ones are put in at random.
+/// Rebuilds the routes from gossip. Known servers keep their order, and new ones are inserted at
+/// random positions.
 fn update(old: Routes, present: Vec<RemoteServer>) -> Routes {
     let mut new: BTreeMap<String, Vec<Arc<RemoteServer>>> = BTreeMap::new();
     for server in present {

@@ -1,4 +1,4 @@
-//! Access control on a server: the first token, what may be stored and what not, ends, cascades, and copies.
+//! Tests for ACL bootstrap, validation, token expiry, cascading deletes and replication.
 
 use super::gossip::{Node, within};
 use super::*;
@@ -9,7 +9,7 @@ use tribune_types::time::Timestamp;
 
 /// Secret of the management token of the configuration.
 pub(super) const MANAGER: &str = "11111111-2222-3333-4444-555555555555";
-/// An id that nothing has.
+/// An ID that no object has.
 const NOBODY: &str = "99999999-9999-9999-9999-999999999999";
 
 fn settings(datacenter: &str, primary: &str, tokens: AclTokens) -> AclSettings {
@@ -158,7 +158,7 @@ async fn the_first_token_is_made_once_and_again_by_the_reset_file() {
     std::fs::write(&file, format!("{index}\n")).expect("written");
     let taken = "Provided token cannot be used because a token with that secret already exists.";
     assert_eq!(refusal(bootstrap(&server, MANAGER).await), taken);
-    assert!(file.exists(), "a refused attempt leaves the file");
+    assert!(file.exists(), "a rejected attempt leaves the file");
     let second = bootstrap(&server, "").await.expect("another first");
     assert_ne!(second.secret_id, first.secret_id);
     assert!(!file.exists());
@@ -226,7 +226,7 @@ async fn tokens_are_stored_with_ids_links_and_hash_and_can_be_replaced_and_copie
         expanded: true,
         ..Default::default()
     };
-    let expanded = server.call::<AclTokenRead>(expanded).await.expect("whoever has the secret may read");
+    let expanded = server.call::<AclTokenRead>(expanded).await.expect("the secret is enough to read the token");
     let names: Vec<_> =
         expanded.expanded_policies.expect("policies").iter().map(|policy| policy.name.clone()).collect();
     assert_eq!(names.len(), 2);
@@ -239,7 +239,7 @@ async fn tokens_are_stored_with_ids_links_and_hash_and_can_be_replaced_and_copie
     assert_eq!((expanded.resolved_by_agent.as_str(), expanded.source_datacenter.as_str()), ("n1", "dc1"));
 
     assert_eq!(delete_token(&server, &copy.accessor_id).await.expect("deleted"), copy.accessor_id);
-    assert!(read_token(&server, &copy.accessor_id).await.expect("answered").token.is_none());
+    assert!(read_token(&server, &copy.accessor_id).await.expect("call succeeds").token.is_none());
     assert_eq!(tokens(&server).await.len(), 3);
 }
 
@@ -464,7 +464,7 @@ async fn a_token_whose_time_is_over_is_gone_at_once_and_removed_soon() {
     for token in &made {
         let accessor = token.accessor_id.clone();
         until(&server, |state, watch| state.acl_token(watch, &accessor).1.is_none().then_some(())).await;
-        assert!(read_token(&server, &accessor).await.expect("answered").token.is_none());
+        assert!(read_token(&server, &accessor).await.expect("call succeeds").token.is_none());
     }
     assert!(tokens(&server).await.iter().any(|token| token.accessor_id == stays.accessor_id));
 }
@@ -478,8 +478,8 @@ async fn a_restored_archive_decides_who_gets_in() {
     delete_token(&server, &kept.accessor_id).await.expect("deleted");
     restore_as(&server, MANAGER, archive).await;
     server.readiness().wait_for(|ready| *ready).await.expect("ready again");
-    assert!(read_token(&server, &kept.accessor_id).await.expect("answered").token.is_some());
-    assert!(read_token(&server, &lost.accessor_id).await.expect("answered").token.is_none());
+    assert!(read_token(&server, &kept.accessor_id).await.expect("call succeeds").token.is_some());
+    assert!(read_token(&server, &lost.accessor_id).await.expect("call succeeds").token.is_none());
 }
 
 async fn datacenter(name: &str, number: u8, tokens: AclTokens) -> Node {
@@ -503,7 +503,7 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
     within(async || far.server.store().snapshot().acl_token_by_secret(&mut ws(), MANAGER).1).await;
     within(async || far.server.store().snapshot().acl_token(&mut ws(), ANONYMOUS_ACCESSOR).1).await;
 
-    // writes of what belongs to the primary are made there
+    // Writes of global objects are forwarded to the primary.
     let role = set_role(&far.server, AclRole { name: "r1".into(), policies: named("p1"), ..Default::default() })
         .await
         .expect("stored");
@@ -528,7 +528,7 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
     .await;
     assert_eq!((&copy.secret_id, &copy.hash), (&global.secret_id, &global.hash));
 
-    // what changes or goes there changes and goes here; local tokens stay
+    // Updates and deletions are replicated, and local tokens are unaffected.
     let changed = AclPolicy { rules: "key_prefix \"\" { policy = \"read\" }".into(), ..p1.clone() };
     let changed = set_policy(&far.server, changed).await.expect("stored");
     within(async || {
@@ -542,7 +542,7 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
         .await;
     assert!(far.server.store().snapshot().acl_token(&mut ws(), &local.accessor_id).1.is_some());
 
-    let status = far.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("told");
+    let status = far.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("status");
     assert!(status.enabled && status.running && !status.last_success.is_zero(), "{status:?}");
     assert_eq!((status.source_datacenter.as_str(), status.replication_type.as_str()), ("dc1", "tokens"));
     assert!(
@@ -550,7 +550,7 @@ async fn other_datacenters_have_copies_and_write_in_the_primary() {
             && status.replicated_role_index > 0
             && status.replicated_token_index > 0
     );
-    let status = near.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("told");
+    let status = near.server.call::<AclReplicationStatusRead>(DcRequest::default()).await.expect("status");
     assert_eq!(status, AclReplicationStatus::default());
     near.end().await;
     far.end().await;
@@ -570,7 +570,7 @@ async fn a_datacenter_without_a_replication_token_has_no_tokens_of_its_own() {
         "Token replication is required for auth methods to function"
     );
     let global = token(&far.server, AclToken::default()).await;
-    let read = read_token(&far.server, &global.accessor_id).await.expect("asked there").token.expect("stored");
+    let read = read_token(&far.server, &global.accessor_id).await.expect("forwarded").token.expect("stored");
     assert_eq!(read.secret_id, global.secret_id);
     assert_eq!(tokens(&far.server).await.len(), 3);
     near.end().await;

@@ -1,11 +1,11 @@
-//! The read engine: what ends a blocking query and what does not (`spec/semantics.md` 4, 26).
+//! Tests for what does and does not wake a blocking query (`spec/semantics.md` 4, 26).
 
 use super::*;
 use crate::reads::blocking::wait_time;
 use futures::FutureExt;
 use tribune_types::acl::{AclPolicy, AclToken};
 
-/// A query that waits past this index; an hour, so that only a change can end it.
+/// Makes a query block past `index` for an hour, so that only a change can end it.
 fn after<A: ReadRequest>(mut args: A, index: Index) -> A {
     args.options_mut().min_query_index = index;
     args.options_mut().max_query_time = GoDuration::secs(3600);
@@ -22,7 +22,7 @@ async fn a_watched_key_answers_when_it_changes() {
     put(&server, "k", "1").await;
     assert!(watcher.as_mut().now_or_never().is_none(), "the same value is no change");
     put(&server, "k", "2").await;
-    let reply = watcher.await.expect("answered");
+    let reply = watcher.await.expect("call succeeds");
     assert_eq!(reply.entries.expect("present")[0].value, Blob::from("2"));
     assert!(reply.meta.index > index);
 }
@@ -40,7 +40,7 @@ async fn a_watched_missing_key_ignores_its_siblings_and_answers_when_it_appears(
         assert!(watcher.as_mut().now_or_never().is_none(), "{sibling} is another key");
     }
     put(&server, "dir/k", "1").await;
-    let answer = watcher.await.expect("answered");
+    let answer = watcher.await.expect("call succeeds");
     assert!(!answer.not_found);
 }
 
@@ -53,7 +53,7 @@ async fn a_prefix_answers_when_a_key_under_it_is_deleted() {
     let mut watcher = Box::pin(server.call::<KvsList>(after(key("p/"), index)));
     assert!(watcher.as_mut().now_or_never().is_none());
     kv(&server, KvOp::Delete, "p/a", |_| {}).await.expect("deleted");
-    let reply = watcher.await.expect("answered");
+    let reply = watcher.await.expect("call succeeds");
     assert_eq!(reply.entries.expect("one left").len(), 1);
     assert!(reply.meta.index > index, "the tombstone moves the index");
 }
@@ -69,7 +69,7 @@ async fn a_health_query_sleeps_through_other_services() {
     register(&server, other).await.expect("registered");
     assert!(watcher.as_mut().now_or_never().is_none(), "another service on another node");
     register(&server, |r| r.check = Some(check("disk", CheckStatus::Warning))).await.expect("registered");
-    let reply = watcher.await.expect("answered");
+    let reply = watcher.await.expect("call succeeds");
     assert!(reply.nodes[0].checks.iter().any(|check| check.check_id == "disk"));
 }
 
@@ -82,7 +82,7 @@ async fn a_deregistered_service_answers_with_the_index_of_its_extinction() {
     assert!(watcher.as_mut().now_or_never().is_none());
     let request = DeregisterRequest { node: "n2".into(), service_id: "web".into(), ..Default::default() };
     server.call::<CatalogDeregister>(request).await.expect("deregistered");
-    let reply = watcher.await.expect("answered");
+    let reply = watcher.await.expect("call succeeds");
     assert!(reply.nodes.is_empty());
     let unknown = server.call::<HealthServiceNodes>(health("never")).await.expect("read");
     assert_eq!(unknown.meta.index, reply.meta.index);
@@ -95,7 +95,7 @@ async fn the_wait_ends_with_the_same_result() {
     let index = server.call::<KvsGet>(key("k")).await.expect("read").meta.index;
     let mut request = after(key("k"), index);
     request.query.max_query_time = GoDuration::millis(5);
-    let reply = server.call::<KvsGet>(request).await.expect("answered");
+    let reply = server.call::<KvsGet>(request).await.expect("call succeeds");
     assert_eq!((reply.meta.index, reply.entries.expect("present").len()), (index, 1));
 }
 
@@ -136,8 +136,8 @@ async fn a_restore_wakes_every_watcher_with_the_restored_state() {
         tokio::task::yield_now().await;
     }
     restore(&server, archive).await;
-    let told = watcher.await.expect("runs").expect("answered");
-    assert!(told.meta.index < index, "an index that went down tells a client to begin anew");
+    let told = watcher.await.expect("runs").expect("call succeeds");
+    assert!(told.meta.index < index, "a lower index makes the client reset its watch");
     assert_eq!(told.entries.expect("present")[0].value, Blob::from("1"));
     let restored = server.call::<KvsGet>(key("k")).await.expect("read").entries.expect("present");
     assert_eq!(restored[0].value, Blob::from("1"));
@@ -156,7 +156,7 @@ async fn without_a_leader_requests_wait_for_the_hold_time_and_stale_reads_too_be
     let mut stale = key("k");
     stale.query.allow_stale = true;
     assert_eq!(refusal(server.call::<KvsGet>(stale).await), "No cluster leader");
-    assert_eq!(server.call::<StatusLeader>(DcRequest::default()).await.expect("answered"), "");
+    assert_eq!(server.call::<StatusLeader>(DcRequest::default()).await.expect("call succeeds"), "");
 }
 
 #[tokio::test]
@@ -194,9 +194,9 @@ async fn a_query_that_waits_is_answered_when_its_caller_may_see_something_else_a
 
     let less = AclPolicy { id: policy.id, ..rules(r#"key_prefix "a" { policy = "read" }"#) };
     acl::set_policy(&server, less).await.expect("stored");
-    let reply = watcher.await.expect("answered");
+    let reply = watcher.await.expect("call succeeds");
     assert_eq!(reply.entries.expect("one is left").len(), 1);
-    let shared = String::from_utf8(sharer.await.expect("answered").body.to_vec()).expect("text");
+    let shared = String::from_utf8(sharer.await.expect("call succeeds").body.to_vec()).expect("text");
     assert!(shared.contains("a/1") && !shared.contains("b/1"), "{shared}");
 
     let mut watcher = Box::pin(server.call::<KvsList>(after(all, index)));

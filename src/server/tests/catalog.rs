@@ -1,4 +1,5 @@
-//! Catalog and health: refusals, normalisation, the leader's own registration, filters and sorting.
+//! Tests for catalog and health: validation, normalization, leader reconciliation, filters and
+//! sorting.
 
 use super::*;
 
@@ -54,7 +55,7 @@ async fn register_refuses_in_the_words_and_order_of_the_reference() {
         assert_eq!(refusal(register(&server, fill).await), expected);
     }
     let nodes = server.call::<CatalogListNodes>(DcRequest::default()).await.expect("listed").nodes;
-    assert!(nodes.iter().all(|node| node.node != "n2"), "nothing of a refused request is stored");
+    assert!(nodes.iter().all(|node| node.node != "n2"), "nothing of a rejected request is stored");
 }
 
 #[tokio::test]

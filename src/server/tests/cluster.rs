@@ -4,7 +4,7 @@ use super::*;
 use std::time::Instant;
 use tribune_rpc::{CallSettings, ConnectionSettings, Connections, Port, PortLimits, ServerAddress, Servers, listen};
 
-/// Longest wait for something that must come.
+/// Timeout for an expected condition.
 const SOON: Duration = Duration::from_secs(20);
 
 /// Node id of server `number`.
@@ -89,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Tells everybody the status of one.
+    /// Sets one server's gossip status on all nodes. `None` removes the member.
     fn set_status(&self, number: u8, status: Option<MemberStatus>) {
         for node in &self.nodes {
             let before = node.members.list();
@@ -121,7 +121,7 @@ impl Cluster {
         self.nodes.iter().find(|node| node.number != leader).expect("there are others")
     }
 
-    /// Stops a server without a word.
+    /// Stops a server without a graceful leave.
     async fn stop(&mut self, number: u8) -> Instant {
         let at = self.nodes.iter().position(|node| node.number == number).expect("it runs");
         let node = self.nodes.remove(at);
@@ -130,7 +130,7 @@ impl Cluster {
         start
     }
 
-    /// Ids of the voters, by the number in them, as the leader knows them.
+    /// Returns the sorted voter IDs in the leader's configuration.
     fn voters(&self) -> Option<Vec<String>> {
         let leader = self.nodes.iter().find(|node| node.server.raft().is_leader())?;
         let mut voters: Vec<String> =
@@ -151,14 +151,14 @@ impl Cluster {
     }
 }
 
-/// Looks until there is something, a few milliseconds apart.
+/// Polls until `probe` returns a value.
 async fn within<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(found) = look().await {
             return found;
         }
-        assert!(start.elapsed() < SOON, "it never came");
+        assert!(start.elapsed() < SOON, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -186,11 +186,11 @@ async fn three_servers_elect_a_leader_and_all_of_them_take_writes_and_reads() {
         assert!(node.server.call::<KvsGet>(stale).await.expect("read").meta.known_leader);
     }
     let follower = cluster.follower().await;
-    let leader = follower.server.call::<StatusLeader>(DcRequest::default()).await.expect("answered");
+    let leader = follower.server.call::<StatusLeader>(DcRequest::default()).await.expect("call succeeds");
     assert_eq!(leader, cluster.await_leader().await.address.to_string());
-    assert_eq!(follower.server.call::<StatusPeers>(DcRequest::default()).await.expect("answered").len(), 3);
+    assert_eq!(follower.server.call::<StatusPeers>(DcRequest::default()).await.expect("call succeeds").len(), 3);
     let missing = follower.server.call_encoded::<KvsGet>(key("none"), &Encoding { name: "j", encode: json }).await;
-    assert!(missing.expect("answered").not_found);
+    assert!(missing.expect("call succeeds").not_found);
     cluster.end().await;
 }
 
@@ -206,7 +206,7 @@ async fn equal_waits_on_a_follower_are_one_wait_at_the_leader() {
         tokio::spawn(async move {
             let mut request = key("k");
             request.query.min_query_index = index;
-            let answer = server.call_shared::<KvsGet>(request).await.expect("answered");
+            let answer = server.call_shared::<KvsGet>(request).await.expect("call succeeds");
             answer.body.entries.clone().expect("present")[0].value.clone()
         })
     };
@@ -236,10 +236,10 @@ async fn a_lost_leader_is_replaced_and_waiting_reads_go_on() {
         }
     });
     let start = cluster.stop(leader).await;
-    // one that was under way may or may not have been taken, which the writer is told
+    // A write in flight during the failover has an unknown outcome and returns an error.
     within(async || kv(&follower, KvOp::Set, "k", |entry| entry.value = "2".into()).await.ok()).await;
     let gap = start.elapsed();
-    let entries = waiter.await.expect("runs").expect("answered").expect("present");
+    let entries = waiter.await.expect("runs").expect("call succeeds").expect("present");
     assert_eq!(entries[0].value, Blob::from("2"));
     println!("a write was taken {gap:?} after the leader was stopped");
     cluster.end().await;
@@ -274,7 +274,7 @@ async fn servers_come_and_go() {
     cluster.start(&[4, 5]).await;
     cluster.await_voters(&[1, 2, 3, 4, 5]).await;
     assert_eq!(value(&cluster.nodes[4].server, "k").await, Some(Blob::from("1")));
-    // one that left is removed, one that gossip has forgotten as well
+    // Both a server that left and one that gossip has reaped are removed.
     cluster.stop(5).await;
     cluster.set_status(5, Some(MemberStatus::Left));
     cluster.await_voters(&[1, 2, 3, 4]).await;
@@ -308,7 +308,7 @@ async fn leadership_and_servers_are_moved_by_operators_through_any_server() {
         (state.voters.len() == 3 && state.leader == id(leader.number)).then_some(())
     })
     .await;
-    // nobody hands over to a server that does not answer
+    // Leadership is not transferred to an unresponsive server.
     let (leader, dead) = (leader.number, other.number);
     let remaining = (1..=3).find(|number| *number != leader && *number != dead).expect("three servers");
     cluster.stop(dead).await;
@@ -316,10 +316,10 @@ async fn leadership_and_servers_are_moved_by_operators_through_any_server() {
     let refused = within(async || {
         let request = TransferLeaderRequest { id: id(dead), ..Default::default() };
         let text = refusal(asked.call::<OperatorRaftTransferLeader>(request).await);
-        text.contains("does not answer").then_some(text)
+        text.contains("is not responding").then_some(text)
     });
     within(async || asked.raft().peer_contacts().get(&id(dead)).is_none_or(|at| at.as_secs() >= 1).then_some(())).await;
-    assert_eq!(refused.await, format!("server {} does not answer and cannot take over", id(dead)));
+    assert_eq!(refused.await, format!("server {} is not responding and cannot take over", id(dead)));
     asked.call::<OperatorRaftTransferLeader>(TransferLeaderRequest::default()).await.expect("transferred");
     within(async || {
         let known = asked.raft().leader()?;
@@ -357,18 +357,18 @@ async fn the_wire_answers_in_the_reference_s_ways() {
         connections.call::<StatusPing>(to, &tribune_types::cluster::Empty {}, second).await.expect("alive");
         let refused =
             connections.call::<KvsGet>(to, &KeyRequest { datacenter: "dc9".into(), ..key("k") }, second).await;
-        assert_eq!(refused.expect_err("refused").to_string(), "rpc error making call: No path to datacenter");
+        assert_eq!(refused.expect_err("rejected").to_string(), "rpc error making call: No path to datacenter");
     }
     let unknown = connections.call_bytes(cluster.nodes[0].address, "Magic.Wand", &[0x80], second).await;
-    assert_eq!(unknown.expect_err("refused").to_string(), "rpc error making call: rpc: can't find service Magic.Wand");
+    assert_eq!(unknown.expect_err("rejected").to_string(), "rpc error making call: rpc: can't find service Magic.Wand");
     connections.close();
     cluster.end().await;
 }
 
-/// What a user writes stands in the refusal, and must not make anybody ask again.
+/// User input appears in error messages and must not trigger a retry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_with_the_words_of_an_error_that_passes_is_asked_once() {
-    // who asks again does so for longer than the test waits
+    // A retry loop would outlast the test's timeout.
     let hold = 10 * SOON;
     let cluster = Cluster::with(3, false, |config| config.rpc_hold_timeout = 10 * SOON).await;
     let (leader, follower) = (cluster.await_leader().await, cluster.follower().await);
@@ -411,7 +411,7 @@ async fn a_minority_refuses_writes_and_reads_after_the_hold_time() {
     assert_eq!(refusal(alone.call::<KvsGet>(key("k")).await), "No cluster leader");
     let mut stale = key("k");
     stale.query.allow_stale = true;
-    alone.call::<KvsGet>(stale).await.expect("any server answers a stale read");
+    alone.call::<KvsGet>(stale).await.expect("any server serves a stale read");
     cluster.end().await;
 }
 
@@ -434,7 +434,7 @@ async fn a_server_that_is_silent_for_some_seconds_stays() {
     cluster.stop(silent).await;
     cluster.set_status(silent, Some(MemberStatus::Failed));
     let leader = cluster.await_leader().await.server.clone();
-    // longer than a server may be silent and still count as one that answers, and than many rounds of autopilot
+    // Wait longer than the contact threshold, and for many autopilot rounds.
     let contact = || leader.raft().peer_contacts().get(&id(silent)).copied();
     within(async || contact().is_none_or(|contact| contact > Duration::from_secs(6)).then_some(())).await;
     assert_eq!(cluster.voters().map(|voters| voters.len()), Some(3), "it may come back");

@@ -7,10 +7,10 @@ use tribune_gossip::{Pool, PoolConfig, Timing};
 use tribune_rpc::{PortLimits, listen};
 use tribune_types::cluster::{EventFireRequest, KeyringRequest};
 
-/// Longest wait for something that must come.
+/// Timeout for an expected condition.
 const SOON: Duration = Duration::from_secs(30);
 
-/// A key of the gossip in these tests.
+/// The gossip encryption key for these tests.
 const KEY: [u8; 16] = [7; 16];
 
 /// A server with its pools.
@@ -34,7 +34,7 @@ impl Node {
         Node::start_with(datacenter, number, expect, |_| {}).await
     }
 
-    /// The same with changed settings.
+    /// Starts a node after applying `change` to its configuration.
     pub(super) async fn start_with(
         datacenter: &str,
         number: u8,
@@ -101,7 +101,7 @@ pub(super) async fn within<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
         if let Some(found) = look().await {
             return found;
         }
-        assert!(start.elapsed() < SOON, "it never came");
+        assert!(start.elapsed() < SOON, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -124,7 +124,7 @@ async fn members_become_servers_and_one_that_leaves_is_taken_out() {
     let left = leaving.server.config().node_name.clone();
     within(async || names(&nodes[0].server).await.filter(|names| names.len() == 2 && !names.contains(&left))).await;
     within(async || (nodes[0].server.raft().configuration().1.len() == 2).then_some(())).await;
-    // it answers nobody any more
+    // A server that left no longer handles requests.
     assert_eq!(refusal(leaving.server.call::<KvsGet>(key("k")).await), "No cluster leader");
     leaving.end().await;
     for node in nodes {
@@ -136,19 +136,19 @@ async fn members_become_servers_and_one_that_leaves_is_taken_out() {
 async fn a_request_goes_to_the_datacenter_that_it_names() {
     let first = datacenter("dc1", 1..=2).await;
     let second = datacenter("dc2", 3..=3).await;
-    // one server joined is enough for all
+    // Joining one server is enough, because the others flood-join.
     first[0].wan.join(&[second[0].wan.address().to_string()]).await.expect("joined");
     for node in first.iter().chain(&second) {
         within(async || {
             let wan = node.wan.members().iter().filter(|member| member.is_alive()).count();
-            let known = node.server.call::<CatalogListDatacenters>(DcRequest::default()).await.expect("answered");
+            let known = node.server.call::<CatalogListDatacenters>(DcRequest::default()).await.expect("call succeeds");
             (wan == 3 && known.len() == 2).then_some(known)
         })
         .await;
     }
     let asked = &first[1].server;
     let nodes = within(async || {
-        let nodes = asked.call::<CatalogListNodes>(elsewhere("dc2")).await.expect("answered").nodes;
+        let nodes = asked.call::<CatalogListNodes>(elsewhere("dc2")).await.expect("call succeeds").nodes;
         (!nodes.is_empty()).then_some(nodes)
     })
     .await;
@@ -159,12 +159,12 @@ async fn a_request_goes_to_the_datacenter_that_it_names() {
     let reply = second[0].server.call::<KvsGet>(key("k")).await.expect("read");
     assert_eq!(reply.entries.expect("present")[0].value, Blob::from("far"));
     assert_eq!(refusal(asked.call::<CatalogListNodes>(elsewhere("dc9")).await), "No path to datacenter");
-    let maps = asked.call::<CoordinateListDatacenters>(DcRequest::default()).await.expect("answered");
+    let maps = asked.call::<CoordinateListDatacenters>(DcRequest::default()).await.expect("call succeeds");
     assert_eq!(maps.iter().map(|map| map.datacenter.as_str()).collect::<Vec<_>>(), ["dc1", "dc2"]);
-    assert_eq!(asked.call::<StatusPeers>(elsewhere("dc2")).await.expect("answered").len(), 1);
+    assert_eq!(asked.call::<StatusPeers>(elsewhere("dc2")).await.expect("call succeeds").len(), 1);
 
     let list = KeyringRequest { operation: "list".into(), ..KeyringRequest::default() };
-    let pools = asked.call::<InternalKeyringOperation>(list).await.expect("answered").responses;
+    let pools = asked.call::<InternalKeyringOperation>(list).await.expect("call succeeds").responses;
     let pools: Vec<_> = pools.iter().map(|pool| (pool.datacenter.as_str(), pool.wan, pool.num_nodes)).collect();
     assert_eq!(pools, [("dc1", true, 3), ("dc1", false, 2), ("dc2", false, 1)]);
 
@@ -182,7 +182,7 @@ async fn a_request_goes_to_the_datacenter_that_it_names() {
     }
     let start = Instant::now();
     refusal(asked.call::<CatalogListNodes>(elsewhere("dc2")).await);
-    assert!(start.elapsed() < Duration::from_secs(5), "told at once");
+    assert!(start.elapsed() < Duration::from_secs(5), "fails fast");
     let unreachable = "Remote DC has no server currently reachable";
     within(async || {
         let answer = asked.call::<CatalogListNodes>(elsewhere("dc2")).await;

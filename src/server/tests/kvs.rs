@@ -44,7 +44,7 @@ async fn a_search_finds_words_in_any_folder_and_order_and_ends_after_a_thousand(
     };
     for start in (0..1100).step_by(100) {
         let request = TxnRequest { ops: ops(start), ..TxnRequest::default() };
-        assert_eq!(server.call::<TxnApply>(request).await.expect("answered").errors, None);
+        assert_eq!(server.call::<TxnApply>(request).await.expect("call succeeds").errors, None);
     }
     let many = found("", "many", "").await;
     assert_eq!((many.len(), many[999].as_str()), (1000, "many/0999"));
@@ -54,13 +54,13 @@ async fn a_search_finds_words_in_any_folder_and_order_and_ends_after_a_thousand(
 async fn absent_keys_and_empty_prefixes_are_not_found() {
     let server = server().await;
     let encoding = Encoding { name: "json", encode: json };
-    assert!(server.call_encoded::<KvsGet>(key("no"), &encoding).await.expect("answered").not_found);
+    assert!(server.call_encoded::<KvsGet>(key("no"), &encoding).await.expect("call succeeds").not_found);
     let encoding = Encoding { name: "json", encode: json };
-    assert!(server.call_encoded::<KvsList>(key("no"), &encoding).await.expect("answered").not_found);
+    assert!(server.call_encoded::<KvsList>(key("no"), &encoding).await.expect("call succeeds").not_found);
     let encoding = Encoding { name: "json", encode: json };
     let names = |prefix: &str| KeyListRequest { prefix: prefix.into(), ..Default::default() };
-    assert!(server.call_encoded::<KvsListKeys>(names("no"), &encoding).await.expect("answered").not_found);
-    let all = server.call_encoded::<KvsListKeys>(names(""), &encoding).await.expect("answered");
+    assert!(server.call_encoded::<KvsListKeys>(names("no"), &encoding).await.expect("call succeeds").not_found);
+    let all = server.call_encoded::<KvsListKeys>(names(""), &encoding).await.expect("call succeeds");
     assert!(!all.not_found, "the empty prefix lists nothing with 200");
 }
 
@@ -76,10 +76,10 @@ async fn refusals_carry_the_prefix_of_applying() {
 #[tokio::test]
 async fn compare_and_set_answers_whether_it_did() {
     let server = server().await;
-    assert!(kv(&server, KvOp::Cas, "k", |entry| entry.modify_index = 0).await.expect("answered"));
-    assert!(!kv(&server, KvOp::Cas, "k", |entry| entry.modify_index = 0).await.expect("answered"));
-    assert!(!kv(&server, KvOp::DeleteCas, "k", |entry| entry.modify_index = 0).await.expect("answered"));
-    assert!(kv(&server, KvOp::DeleteCas, "gone", |entry| entry.modify_index = 99).await.expect("answered"));
+    assert!(kv(&server, KvOp::Cas, "k", |entry| entry.modify_index = 0).await.expect("call succeeds"));
+    assert!(!kv(&server, KvOp::Cas, "k", |entry| entry.modify_index = 0).await.expect("call succeeds"));
+    assert!(!kv(&server, KvOp::DeleteCas, "k", |entry| entry.modify_index = 0).await.expect("call succeeds"));
+    assert!(kv(&server, KvOp::DeleteCas, "gone", |entry| entry.modify_index = 99).await.expect("call succeeds"));
 }
 
 #[tokio::test]
@@ -96,12 +96,12 @@ async fn a_key_of_a_destroyed_session_refuses_acquisition_until_its_lock_delay_i
         let session = session.to_owned();
         kv(&server, KvOp::Lock, "k", |entry| entry.session = session)
     };
-    assert!(lock(&first).await.expect("answered"));
-    assert!(!lock(&second).await.expect("answered"), "held by another");
+    assert!(lock(&first).await.expect("call succeeds"));
+    assert!(!lock(&second).await.expect("call succeeds"), "held by another");
     let session = Session { id: first.clone(), ..Default::default() };
     let destroy = SessionRequest { op: tribune_types::session::SessionOp::Destroy, session, ..Default::default() };
     server.call::<SessionApply>(destroy).await.expect("destroyed");
-    assert!(!lock(&second).await.expect("answered"), "free, but delayed");
+    assert!(!lock(&second).await.expect("call succeeds"), "free, but delayed");
 
     let op = TxnOp {
         kv: Some(TxnKvOp {
@@ -110,6 +110,6 @@ async fn a_key_of_a_destroyed_session_refuses_acquisition_until_its_lock_delay_i
         }),
         ..Default::default()
     };
-    let reply = server.call::<TxnApply>(TxnRequest { ops: vec![op], ..Default::default() }).await.expect("answered");
-    assert_eq!(reply.errors.expect("refused")[0].what, "failed to lock key \"k\" due to lock delay");
+    let reply = server.call::<TxnApply>(TxnRequest { ops: vec![op], ..Default::default() }).await.expect("call succeeds");
+    assert_eq!(reply.errors.expect("rejected")[0].what, "failed to lock key \"k\" due to lock delay");
 }

@@ -1,4 +1,4 @@
-//! Tests of the endpoints on a server that keeps everything in memory and is its own cluster.
+//! Endpoint tests on an in-memory, single-server cluster.
 
 mod acl;
 mod blocking;
@@ -30,7 +30,7 @@ async fn server() -> Server {
     server_with(|_| {}).await.0
 }
 
-/// The same with changed settings, and its list of members.
+/// Starts a server after applying `change` to its configuration. Also returns its member list.
 async fn server_with(change: impl FnOnce(&mut ServerConfig)) -> (Server, Arc<StaticMembers>) {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 8300));
     let members = Arc::new(StaticMembers::new(vec![member("n1", NODE_ID)]));
@@ -40,7 +40,7 @@ async fn server_with(change: impl FnOnce(&mut ServerConfig)) -> (Server, Arc<Sta
     change(&mut config);
     let server = Server::start(config, Gossip::alone(members.clone()), None).await.expect("a server in memory starts");
     server.readiness().wait_for(|ready| *ready).await.expect("it becomes ready");
-    // What a new leader writes comes before the test, so that the test's writes are the only ones.
+    // Wait for the new leader's own writes, so that the test's writes are the only ones.
     until(&server, |state, watch| state.node(watch, "n1").1).await;
     until_autopilot(&server).await;
     (server, members)
@@ -66,7 +66,7 @@ fn member(name: &str, id: &str) -> Member {
     }
 }
 
-/// Waits until something that the state must come to is so.
+/// Waits until `probe` finds a value in the state.
 async fn until<T>(
     server: &Server,
     mut look: impl FnMut(&tribune_state::Snapshot, &mut tribune_state::WatchSet) -> Option<T>,
@@ -136,9 +136,9 @@ fn health(service: &str) -> ServiceRequest {
     ServiceRequest { service_name: service.into(), ..Default::default() }
 }
 
-/// The text of a refusal.
+/// Returns the message of an expected error.
 fn refusal<T>(result: Result<T>) -> String {
-    result.err().expect("refused").text
+    result.err().expect("rejected").text
 }
 
 fn json<T: serde::Serialize>(reply: &T) -> Result<Bytes> {

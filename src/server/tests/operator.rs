@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn the_configuration_lists_the_only_server() {
     let server = server().await;
-    let reply = server.call::<OperatorRaftGetConfiguration>(DcRequest::default()).await.expect("answered");
+    let reply = server.call::<OperatorRaftGetConfiguration>(DcRequest::default()).await.expect("call succeeds");
     let only = &reply.servers[0];
     assert_eq!((reply.servers.len(), reply.index), (1, 0));
     assert_eq!(
@@ -13,9 +13,9 @@ async fn the_configuration_lists_the_only_server() {
         (NODE_ID, "n1", "127.0.0.1:8300", true, true)
     );
     assert_eq!(only.protocol_version, "3");
-    let leader = server.call::<StatusLeader>(DcRequest::default()).await.expect("answered");
+    let leader = server.call::<StatusLeader>(DcRequest::default()).await.expect("call succeeds");
     assert_eq!(leader, "127.0.0.1:8300");
-    assert_eq!(server.call::<StatusPeers>(DcRequest::default()).await.expect("answered"), ["127.0.0.1:8300"]);
+    assert_eq!(server.call::<StatusPeers>(DcRequest::default()).await.expect("call succeeds"), ["127.0.0.1:8300"]);
 }
 
 #[tokio::test]
@@ -42,9 +42,9 @@ async fn autopilot_starts_with_the_configured_settings_and_compares_before_it_se
             ..Default::default()
         })
     };
-    assert!(!set(stored.modify_index + 1).await.expect("answered"));
-    assert!(set(stored.modify_index).await.expect("answered"));
-    let now = server.call::<OperatorAutopilotGetConfiguration>(DcRequest::default()).await.expect("answered");
+    assert!(!set(stored.modify_index + 1).await.expect("call succeeds"));
+    assert!(set(stored.modify_index).await.expect("call succeeds"));
+    let now = server.call::<OperatorAutopilotGetConfiguration>(DcRequest::default()).await.expect("call succeeds");
     assert_eq!(now.max_trailing_logs, 250);
 }
 
@@ -52,7 +52,7 @@ async fn autopilot_starts_with_the_configured_settings_and_compares_before_it_se
 async fn a_lone_server_is_healthy_and_tolerates_no_failure() {
     let (server, _) = server_with(|config| config.server_health_interval = Duration::from_millis(1)).await;
     let health = loop {
-        let health = server.call::<OperatorServerHealth>(DcRequest::default()).await.expect("answered");
+        let health = server.call::<OperatorServerHealth>(DcRequest::default()).await.expect("call succeeds");
         if health.healthy {
             break health;
         }
@@ -67,7 +67,7 @@ async fn a_lone_server_is_healthy_and_tolerates_no_failure() {
 async fn usage_counts_services_by_datacenter() {
     let server = server().await;
     register(&server, |r| r.service = service("web")).await.expect("registered");
-    let usage = server.call::<OperatorUsage>(DcRequest::default()).await.expect("answered").usage;
+    let usage = server.call::<OperatorUsage>(DcRequest::default()).await.expect("call succeeds").usage;
     assert!(usage["dc1"].services >= 1);
     assert_eq!(usage["dc1"].billable_service_instances, 1);
 }
@@ -82,13 +82,13 @@ async fn the_ui_reads_nodes_with_everything_on_them() {
     .await
     .expect("registered");
     let request = NodeRequest { node: "n2".into(), ..Default::default() };
-    let info = &server.call::<InternalNodeInfo>(request).await.expect("answered").dump[0];
+    let info = &server.call::<InternalNodeInfo>(request).await.expect("call succeeds").dump[0];
     assert_eq!((info.services.len(), info.checks.len()), (1, 1));
     let mut filtered = DcRequest::default();
     filtered.query.filter = "Node == n2".into();
-    assert_eq!(server.call::<InternalNodeDump>(filtered).await.expect("answered").dump.len(), 1);
+    assert_eq!(server.call::<InternalNodeDump>(filtered).await.expect("call succeeds").dump.len(), 1);
     let kind = ServiceDumpRequest { use_service_kind: true, service_kind: String::new(), ..Default::default() };
-    let rows = server.call::<InternalServiceDump>(kind).await.expect("answered").nodes;
+    let rows = server.call::<InternalServiceDump>(kind).await.expect("call succeeds").nodes;
     assert!(rows.iter().any(|row| row.service.service == "web"));
 }
 
@@ -97,10 +97,10 @@ async fn an_overview_tells_how_the_servers_are_and_since_when_something_is_broke
     let server = server().await;
     let overview = async |min_query_index| {
         let query = QueryOptions { min_query_index, ..QueryOptions::default() };
-        server.call::<InternalOverview>(DcRequest { query, ..DcRequest::default() }).await.expect("answered")
+        server.call::<InternalOverview>(DcRequest { query, ..DcRequest::default() }).await.expect("call succeeds")
     };
     let before = overview(0).await;
-    let servers = before.overview.servers.expect("a leader has looked at them");
+    let servers = before.overview.servers.expect("the leader has published a summary");
     assert_eq!((servers.total, servers.leader.as_str(), servers.modify_index), (1, "n1", 0));
     let now = Timestamp::now();
     assert!(servers.leader_since <= now && now.since(servers.leader_since) < GoDuration::secs(3600));

@@ -1,4 +1,5 @@
-//! A write needs the permission of who owns what it really changes, and a read tells nothing of what is hidden.
+//! Tests that writes need permission on what they actually change, and that reads do not leak
+//! hidden data.
 
 use super::acl::{MANAGER, closed, named, set_policy, token};
 use super::*;
@@ -39,7 +40,7 @@ async fn caller(server: &Server, rules: &str) -> String {
     token(server, AclToken { policies: named(&name), ..Default::default() }).await.secret_id
 }
 
-/// Everything of the victim is as it was.
+/// Asserts that the victim's node, service, checks and session are unchanged.
 fn assert_untouched(server: &Server, session: &str, after: &str) {
     let state = server.store().snapshot();
     let owner = |id: &str| state.check("victim", id).map(|check| check.service_id.clone());
@@ -81,7 +82,7 @@ async fn a_registration_needs_the_permission_for_what_it_replaces() {
             },
         ),
         ("an instance in the place of another", RegisterRequest { service: own("pay-1"), ..on_victim.clone() }),
-        ("the same in other letters", RegisterRequest { service: own("PAY-1"), ..on_victim.clone() }),
+        ("the same in a different case", RegisterRequest { service: own("PAY-1"), ..on_victim.clone() }),
         ("a proxy for another service", RegisterRequest { service: Some(Arc::new(proxy)), ..on_victim.clone() }),
         (
             "the check of another service",
@@ -97,7 +98,7 @@ async fn a_registration_needs_the_permission_for_what_it_replaces() {
         assert_untouched(&server, &session, what);
     }
     let allowed = RegisterRequest { service: own("m"), check: check("m", "m"), token: mine, ..on_victim };
-    server.call::<CatalogRegister>(allowed).await.expect("an instance of the own service may be anywhere");
+    server.call::<CatalogRegister>(allowed).await.expect("an instance of the caller's service may be on any node");
 }
 
 #[tokio::test]
@@ -139,7 +140,7 @@ async fn every_verb_of_a_transaction_has_its_permission() {
     }
     for token in [mine, String::new()] {
         let request = TxnRequest { ops: ops.clone(), token, ..Default::default() };
-        let errors = server.call::<TxnApply>(request).await.expect("answered").errors.expect("refused");
+        let errors = server.call::<TxnApply>(request).await.expect("call succeeds").errors.expect("rejected");
         assert_eq!(errors.len(), ops.len(), "{errors:?}");
         assert!(errors.iter().all(|error| error.what.starts_with("Permission denied")), "{errors:?}");
         assert_untouched(&server, &session, "a transaction");
@@ -171,15 +172,15 @@ async fn getting_something_hidden_fails_as_if_it_did_not_exist() {
         let read = async |op: &TxnOp| {
             let query = QueryOptions { token: mine.clone(), ..Default::default() };
             let request = TxnReadRequest { ops: vec![op.clone()], query, ..Default::default() };
-            let reply = server.call::<TxnRead>(request).await.expect("answered");
-            (reply.errors.expect("refused").remove(0).what, reply.meta.results_filtered_by_acls)
+            let reply = server.call::<TxnRead>(request).await.expect("call succeeds");
+            (reply.errors.expect("rejected").remove(0).what, reply.meta.results_filtered_by_acls)
         };
         let write = async |op: &TxnOp| {
             let own = NodeService { id: "m".into(), service: "mine".into(), ..Default::default() };
             let own = TxnServiceOp { verb: CatalogVerb::Set, node: "victim".into(), service: own };
             let ops = vec![op.clone(), TxnOp { service: Some(own), ..Default::default() }];
             let request = TxnRequest { ops, token: mine.clone(), ..Default::default() };
-            server.call::<TxnApply>(request).await.expect("answered").errors.expect("refused").remove(0).what
+            server.call::<TxnApply>(request).await.expect("call succeeds").errors.expect("rejected").remove(0).what
         };
         let named = |text: String| {
             ["secret", "victim", "pay-1", "disk"].iter().fold(text, |text, name| {
@@ -213,6 +214,6 @@ async fn an_event_has_the_name_that_was_permitted() {
         server.call::<InternalEventFire>(request).await
     };
     fire("deploy").await.expect("fired");
-    let text = "The payload is not that of an event with the name \"deploy\"";
+    let text = "event payload does not match the event name \"deploy\"";
     assert_eq!(refusal(fire("_rexec").await), text);
 }

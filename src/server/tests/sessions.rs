@@ -36,7 +36,7 @@ async fn an_unrenewed_session_ends_and_releases_its_lock() {
     register(&server, |_| {}).await.expect("registered");
     let id = server.call::<SessionApply>(create(|s| s.ttl = "20ms".into())).await.expect("created");
     let other = server.call::<SessionApply>(create(|s| s.ttl = "1h".into())).await.expect("created");
-    assert!(kv(&server, KvOp::Lock, "k", |entry| entry.session = id.clone()).await.expect("answered"));
+    assert!(kv(&server, KvOp::Lock, "k", |entry| entry.session = id.clone()).await.expect("call succeeds"));
     let free = until(&server, |state, watch| state.kv_get(watch, "k").1.filter(|entry| entry.session.is_empty())).await;
     assert_eq!(free.lock_index, 1);
     let left = server.call::<SessionList>(SessionSpecificRequest::default()).await.expect("listed").sessions;
@@ -52,5 +52,5 @@ async fn renewing_answers_the_session_and_writes_nothing() {
     let reply = server.call::<SessionRenew>(renew(&id)).await.expect("renewed");
     assert_eq!((reply.sessions[0].id.as_str(), reply.sessions[0].behavior.as_str()), (id.as_str(), "release"));
     assert_eq!(reply.sessions[0].modify_index, reply.sessions[0].create_index);
-    assert!(server.call::<SessionRenew>(renew(OTHER_ID)).await.expect("answered").sessions.is_empty());
+    assert!(server.call::<SessionRenew>(renew(OTHER_ID)).await.expect("call succeeds").sessions.is_empty());
 }

@@ -1,11 +1,11 @@
-//! Shared reads: one evaluation and one body for all who ask the same.
+//! Tests for the shared result cache: identical reads share one evaluation and one body.
 
 use super::*;
 
 static ENCODING: Encoding<IndexedCheckServiceNodes> = Encoding { name: "json", encode: json };
 
 async fn encoded(server: &Server, request: ServiceRequest) -> Encoded {
-    server.call_encoded::<HealthServiceNodes>(request, &ENCODING).await.expect("answered")
+    server.call_encoded::<HealthServiceNodes>(request, &ENCODING).await.expect("call succeeds")
 }
 
 #[tokio::test]
@@ -42,7 +42,7 @@ async fn requests_that_differ_do_not_share() {
     let none = encoded(&server, filtered).await;
     assert_ne!(all.body, none.body);
     let pretty = Encoding { name: "pretty", encode: |reply| Ok(Bytes::from(format!("{reply:#?}"))) };
-    let other = server.call_encoded::<HealthServiceNodes>(health("web"), &pretty).await.expect("answered");
+    let other = server.call_encoded::<HealthServiceNodes>(health("web"), &pretty).await.expect("call succeeds");
     assert_ne!(all.body, other.body);
 }
 
@@ -82,8 +82,8 @@ async fn a_thousand_watchers_cost_one_evaluation_a_change() {
 async fn typed_replies_are_shared_too() {
     let server = server().await;
     register(&server, |r| r.service = service("web")).await.expect("registered");
-    let first = server.call_shared::<HealthServiceNodes>(health("web")).await.expect("answered");
-    let second = server.call_shared::<HealthServiceNodes>(health("web")).await.expect("answered");
+    let first = server.call_shared::<HealthServiceNodes>(health("web")).await.expect("call succeeds");
+    let second = server.call_shared::<HealthServiceNodes>(health("web")).await.expect("call succeeds");
     assert!(Arc::ptr_eq(&first.body, &second.body));
     assert_eq!((first.body.nodes.len(), first.meta.known_leader), (1, true));
 }
@@ -98,12 +98,12 @@ async fn bodies_of_big_recursions_are_not_kept() {
     let encoding = Encoding { name: "json", encode: json };
     let before = server.evaluations();
     for _ in 0..2 {
-        server.call_encoded::<KvsList>(key("big/"), &encoding).await.expect("answered");
+        server.call_encoded::<KvsList>(key("big/"), &encoding).await.expect("call succeeds");
     }
     assert_eq!(server.evaluations(), before + 2);
 }
 
-/// They are made beside the threads that serve everybody, however the next one is asked for.
+/// Later reads of the method are offloaded, whatever their arguments.
 #[tokio::test]
 async fn a_method_with_a_large_answer_is_expected_to_have_more() {
     let server = server().await;
@@ -114,6 +114,6 @@ async fn a_method_with_a_large_answer_is_expected_to_have_more() {
     let is_large = |method| server.inner.cache.is_large(method);
     assert!(!is_large(KvsList::NAME));
     let encoding = Encoding { name: "json", encode: json };
-    server.call_encoded::<KvsList>(key("large/"), &encoding).await.expect("answered");
+    server.call_encoded::<KvsList>(key("large/"), &encoding).await.expect("call succeeds");
     assert!(is_large(KvsList::NAME) && !is_large(HealthServiceNodes::NAME));
 }

@@ -1,4 +1,4 @@
-//! Transactions: checks before the log, the path through it, the read path.
+//! Tests for transactions: prechecks, the Raft write path and the read path.
 
 use super::*;
 
@@ -8,12 +8,12 @@ fn kv_op(verb: KvOp, key: &str) -> TxnOp {
 }
 
 async fn apply(server: &Server, ops: Vec<TxnOp>) -> TxnResponse {
-    server.call::<TxnApply>(TxnRequest { ops, ..Default::default() }).await.expect("answered")
+    server.call::<TxnApply>(TxnRequest { ops, ..Default::default() }).await.expect("call succeeds")
 }
 
 fn errors(response: TxnResponse) -> Vec<(usize, String)> {
     assert_eq!(response.results, None);
-    response.errors.expect("refused").into_iter().map(|error| (error.op_index, error.what)).collect()
+    response.errors.expect("rejected").into_iter().map(|error| (error.op_index, error.what)).collect()
 }
 
 #[tokio::test]
@@ -59,11 +59,11 @@ async fn reads_see_one_snapshot_and_report_absent_keys() {
     let server = server().await;
     put(&server, "a", "1").await;
     let read = async |ops: Vec<TxnOp>| {
-        server.call::<TxnRead>(TxnReadRequest { ops, ..Default::default() }).await.expect("answered")
+        server.call::<TxnRead>(TxnReadRequest { ops, ..Default::default() }).await.expect("call succeeds")
     };
     let reply = read(vec![kv_op(KvOp::Get, "a")]).await;
     assert_eq!(reply.results.expect("done").len(), 1);
     assert_eq!((reply.meta.index, reply.meta.known_leader), (1, true));
     let reply = read(vec![kv_op(KvOp::Get, "nope")]).await;
-    assert_eq!(reply.errors.expect("refused")[0].what, "key \"nope\" doesn't exist");
+    assert_eq!(reply.errors.expect("rejected")[0].what, "key \"nope\" doesn't exist");
 }

@@ -40,7 +40,7 @@ impl Endpoint for AclLogin {
             let known = |name: &str| state.acl_auth_method(&mut WatchSet::none(), name).1.is_some();
             server.inner.validators.retain(known);
             let identity = server.inner.validators.of(&method)?.validate(&auth.bearer_token).await?;
-            // The rules of this moment: the validation may have taken its time.
+            // Take a new snapshot, because validation may have been slow.
             let state = server.store().snapshot();
             let rules = state.acl_binding_rules(&mut WatchSet::none(), &method.name).1;
             let bindings = binding::evaluate(rules.iter().map(AsRef::as_ref), &identity).map_err(Error::new)?;
@@ -50,23 +50,24 @@ impl Endpoint for AclLogin {
             let mut token = token(&state, &method, bindings, &server.config().datacenter);
             token.description = description(&auth.meta);
             create(server, token, Origin::Login).await.map_err(|error| {
-                // not with the words about the log in front
+                // Drop the Raft apply prefix from the message.
                 if error.is(ErrorKind::PermissionDenied) { Error::denied("") } else { error }
             })
         })
     }
 }
 
-/// `token created via login`, with what the caller says of itself.
+/// Returns `token created via login`, followed by the login metadata as JSON.
 fn description(meta: &StringMap) -> String {
     const WORDS: &str = "token created via login";
     let Some(meta) = meta.as_ref().filter(|meta| !meta.is_empty()) else { return WORDS.to_owned() };
-    let json = serde_json::to_string(meta).expect("texts can be written");
+    let json = serde_json::to_string(meta).expect("strings always serialize");
     let json = json.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026");
     format!("{WORDS}: {json}")
 }
 
-/// The token of a login, without its description. Roles and policies that do not exist are left out.
+/// Builds the token for a login, without its description. Skips roles and policies that do not
+/// exist.
 fn token(state: &Snapshot, method: &AuthMethod, bindings: Bindings, datacenter: &str) -> AclToken {
     let none = &mut WatchSet::none();
     let mut links = |names: Vec<String>, find: &mut dyn FnMut(&mut WatchSet, &str) -> Option<String>| {

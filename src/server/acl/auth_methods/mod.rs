@@ -1,5 +1,5 @@
-//! Auth methods at work: their validators, what is checked of a configuration and of a binding rule, login and logout
-//! (`spec/acl-and-tls.md` 10). Credentials themselves are checked in the room `auth`.
+//! Auth method validators, validation of method configurations and binding rules, login and logout
+//! (`spec/acl-and-tls.md` 10). The `tribune_auth` crate verifies the credentials themselves.
 
 mod login;
 
@@ -12,15 +12,15 @@ use tribune_auth::{Validator, binding};
 use tribune_types::acl::{AuthMethod, BindingRule};
 use tribune_types::{Error, Index, Result};
 
-/// The validators in use, by name of their methods. They keep connections and key sets from one login to the next.
+/// Validators cached by auth method name, so connections and key sets are reused across logins.
 #[derive(Default)]
 pub(crate) struct Validators(Mutex<HashMap<String, (Index, Arc<Validator>)>>);
 
 impl Validators {
-    /// The validator of a stored method.
+    /// Returns the validator for a stored auth method, rebuilding it if the method has changed.
     ///
     /// # Errors
-    /// What is wrong with its configuration.
+    /// Returns an error if the method's configuration is invalid.
     fn of(&self, method: &AuthMethod) -> Result<Arc<Validator>> {
         let mut kept = self.0.lock();
         match kept.get(&method.name) {
@@ -33,31 +33,31 @@ impl Validators {
         }
     }
 
-    /// Forgets the validators of methods that are gone.
+    /// Evicts the validators of deleted auth methods.
     fn retain(&self, exists: impl Fn(&str) -> bool) {
         self.0.lock().retain(|name, _| exists(name));
     }
 }
 
-/// Refuses a method whose configuration cannot work; what it points to is read once.
+/// Validates an auth method's configuration, fetching its external sources once.
 ///
 /// # Errors
-/// `Invalid Auth Method: ...`
+/// Returns `Invalid Auth Method: ...` if the configuration is unusable.
 pub(super) async fn check_config(method: &AuthMethod) -> Result<()> {
     let invalid = |error: Error| error.prefixed("Invalid Auth Method: ");
     Validator::new(method).map_err(invalid)?.check_sources().await.map_err(invalid)
 }
 
-/// Refuses a rule that cannot work with its method.
+/// Validates a binding rule against its auth method.
 ///
 /// # Errors
-/// What is wrong with the selector, the type or the names.
+/// Returns an error if the selector, bind type or bind name is invalid.
 pub(super) fn check_content(server: &Server, method: &AuthMethod, rule: &BindingRule) -> Result<()> {
     let blank = server.inner.validators.of(method)?.blank();
     binding::check(rule, &blank, check_template).map_err(Error::new)
 }
 
-/// A template by name, with the variable that it gets.
+/// Validates a templated policy's name and variable.
 fn check_template(name: &str, variable: Option<&str>) -> Result<(), String> {
     let template = Template::named(name).ok_or_else(|| format!("templated policy not found: {name:?}"))?;
     template.check(variable).map_err(|error| error.text)

@@ -1,4 +1,5 @@
-//! Running a query: the instances here, and when there are none, those of other places (`spec/semantics.md` 17.5, 17.6).
+//! Executes prepared queries, with failover to other datacenters and peers (`spec/semantics.md`
+//! 17.5, 17.6).
 
 use crate::endpoints::health::may_see_instance;
 use crate::endpoints::near::sort_nodes;
@@ -18,7 +19,7 @@ use tribune_types::{CheckServiceNode, CheckStatus, Error, HealthCheck, QueryOpti
 static EXECUTE: Sample = Sample::new("prepared-query.execute");
 static EXECUTE_REMOTE: Sample = Sample::new("prepared-query.execute_remote");
 
-/// The asking node is looked for among this many of the nearest instances.
+/// The source node is moved to the front only if it is among this many nearest instances.
 const FRONT: usize = 10;
 
 impl Endpoint for PreparedQueryExecute {
@@ -63,7 +64,8 @@ impl Endpoint for PreparedQueryExecuteRemote {
     }
 }
 
-/// What a definition finds here, in random order. The definition's token wins over the caller's.
+/// Runs the query locally and returns the instances in random order. The query's token overrides
+/// the caller's.
 async fn look(
     server: &Server,
     state: &Snapshot,
@@ -119,7 +121,7 @@ fn found_here(state: &Snapshot, who: &Authorizer, service: &ServiceQuery, connec
     nodes
 }
 
-/// Every check that counts lets the instance pass.
+/// Returns true if all checks that are not ignored have an acceptable status.
 fn is_healthy(checks: &[impl AsRef<HealthCheck>], service: &ServiceQuery) -> bool {
     let ignored = service.ignore_check_ids.as_deref().unwrap_or_default();
     checks.iter().map(AsRef::as_ref).filter(|check| !ignored.contains(&check.check_id)).all(|check| {
@@ -128,7 +130,7 @@ fn is_healthy(checks: &[impl AsRef<HealthCheck>], service: &ServiceQuery) -> boo
     })
 }
 
-/// The instance has all wanted tags and none of those that are wanted absent.
+/// Returns true if the instance has every required tag and none that is negated with `!`.
 fn has_tags(own: &[String], wanted: &[String]) -> bool {
     if wanted.is_empty() {
         return true;
@@ -141,7 +143,8 @@ fn has_tags(own: &[String], wanted: &[String]) -> bool {
     })
 }
 
-/// The node to sort by distance from: the request's or the definition's, with its magic names resolved.
+/// Returns the node to sort by distance from, taken from the request or the query. Resolves
+/// `_agent` and `_ip`.
 fn source(state: &Snapshot, query: &PreparedQuery, args: &PreparedQueryExecuteRequest) -> QuerySource {
     let mut source = args.source.clone();
     if source.datacenter.is_empty() {
@@ -171,7 +174,7 @@ fn node_at(state: &Snapshot, address: &str) -> Option<String> {
     nodes.iter().find(|node| node.address == address).map(|node| node.node.clone())
 }
 
-/// The asking node itself comes first when it is among the nearest.
+/// Moves the source node to the front if it is among the nearest.
 fn put_first(nodes: &mut [CheckServiceNode], node: &str) {
     let own = |row: &CheckServiceNode| !node.is_empty() && row.node.node.eq_ignore_ascii_case(node);
     if let Some(at) = nodes.iter().take(FRONT).position(own) {
@@ -185,7 +188,7 @@ fn limit(nodes: &mut Vec<CheckServiceNode>, limit: i64) {
     }
 }
 
-/// Asks the other places of the definition in order until one has instances.
+/// Queries the failover targets in order until one returns instances.
 async fn fail_over(
     server: &Server,
     query: &PreparedQuery,
@@ -236,7 +239,8 @@ async fn fail_over(
     reply.failovers = failovers;
 }
 
-/// The places to ask: the nearest datacenters, then the named ones that are known and not asked yet; or the targets.
+/// Returns the failover targets without duplicates: the nearest datacenters, then the known named
+/// datacenters or explicit targets.
 fn targets(failover: &QueryFailover, own: &str, others: &[String]) -> Vec<QueryTarget> {
     let nearest = usize::try_from(failover.nearest_n).unwrap_or(0);
     let datacenter = |name: &String| QueryTarget { datacenter: name.clone(), ..QueryTarget::default() };

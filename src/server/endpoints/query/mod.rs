@@ -1,4 +1,4 @@
-//! `PreparedQuery.*`: stored questions for services (`spec/semantics.md` 17).
+//! `PreparedQuery.*`: manages prepared queries (`spec/semantics.md` 17).
 
 mod execute;
 
@@ -24,7 +24,7 @@ const MAX_LIST_ELEMENTS: usize = 256;
 static APPLY: Sample = Sample::new("prepared-query.apply");
 static EXPLAIN: Sample = Sample::new("prepared-query.explain");
 
-/// A name that rules are about needs permission; a query without one belongs to who knows its id.
+/// Checks the `query` permission for a named query. For an unnamed one, knowing the ID is enough.
 fn permit(authorizer: &Authorizer, access: Access, query: &PreparedQuery) -> Result<()> {
     match query.acl_name() {
         Some(name) => authorizer.check(Resource::Query, access, name),
@@ -32,17 +32,18 @@ fn permit(authorizer: &Authorizer, access: Access, query: &PreparedQuery) -> Res
     }
 }
 
-/// A reader is not told what is lacking (`spec/acl-and-tls.md` 4.6).
+/// Checks read permission without revealing which permission is missing (`spec/acl-and-tls.md`
+/// 4.6).
 fn permit_read(authorizer: &Authorizer, query: &PreparedQuery) -> Result<()> {
     permit(authorizer, Access::Read, query).map_err(|_| Error::denied(""))
 }
 
-/// Whether the caller manages the ACL system, and so sees every query with its token.
+/// Returns true if the caller has `acl:write` and so may see every query and its token.
 fn manages(authorizer: &Authorizer) -> bool {
     authorizer.allows(Resource::Acl, Access::Write, "")
 }
 
-/// The query as the caller may see it: with the token only for who manages.
+/// Redacts the query's token unless the caller has `acl:write`.
 fn redacted(authorizer: &Authorizer, query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
     if query.token.is_empty() || manages(authorizer) {
         return query;
@@ -83,7 +84,8 @@ impl Endpoint for PreparedQueryApply {
     }
 }
 
-/// An id that no query has: the state machine must not roll dice.
+/// Generates an unused query ID. This happens before the Raft apply because the FSM must be
+/// deterministic.
 fn fresh_id(server: &Server) -> String {
     let state = server.store().snapshot();
     loop {
@@ -94,7 +96,7 @@ fn fresh_id(server: &Server) -> String {
     }
 }
 
-/// What can be refused without looking at the state.
+/// Performs the validation that needs no state.
 fn validate_query(query: &PreparedQuery) -> Result<()> {
     if query.acl_name().is_none() && query.session.is_empty() {
         return Err(Error::new("Must be bound to a session"));

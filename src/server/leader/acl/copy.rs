@@ -1,8 +1,8 @@
-//! Copies of policies, roles and global tokens of the primary datacenter (`spec/acl-and-tls.md` 11,
-//! `spec/semantics.md` 23.4).
+//! Replicates ACL policies, roles and global tokens from the primary datacenter
+//! (`spec/acl-and-tls.md` 11, `spec/semantics.md` 23.4).
 //!
-//! A round asks the primary for its list, and waits there until something has changed. What has another hash than the copy
-//! is fetched and stored, what is gone there is removed here.
+//! Each round runs a blocking query for the primary's list. Objects whose hash differs from the
+//! local replica are fetched and stored, and objects that the primary no longer has are deleted.
 
 use super::super::pace::{Backoff, NO_TOKEN, Pace};
 use super::super::rollback::{self, Replicated};
@@ -18,44 +18,45 @@ use tribune_telemetry::metrics::gauge;
 use tribune_types::acl::*;
 use tribune_types::{Blob, Error, Index, QueryOptions, Result, Timestamp, msgpack};
 
-/// Rounds a second, and how many may follow each other at once.
+/// Rate limit for replication rounds: interval and burst.
 const ROUND: (Duration, u32) = (Duration::from_secs(1), 5);
-/// Objects a second that are stored or removed, and how many at once.
+/// Rate limit for Raft applies: interval and burst.
 const APPLY: (Duration, u32) = (Duration::from_millis(10), 100);
-/// Bytes of the objects in one entry of the log.
+/// Maximum size of the objects in one Raft entry.
 const BATCH_BYTES: usize = 256 << 10;
-/// Removals in one entry of the log.
+/// Maximum number of deletions in one Raft entry.
 const BATCH_DELETES: usize = 4096;
 
-/// What tells whether a copy is good.
+/// The fields that show whether a replica is up to date.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Version {
     hash: Blob,
     modify_index: Index,
 }
 
-/// Objects by id.
+/// Object versions by ID.
 type Versions = BTreeMap<String, Version>;
 
-/// A kind of object.
+/// A kind of ACL object that is replicated.
 pub(super) trait ReplicatedKind {
-    /// The object.
+    /// The stored type.
     type Row: Serialize + Send + Sync;
 
-    /// Its name, in logs.
+    /// Name in log messages.
     const NAME: &'static str;
-    /// Its name, in metrics.
+    /// Name in metrics.
     const METRIC: &'static str;
-    /// Its kind, for rollback detection.
+    /// Kind for rollback detection.
     const KIND: Replicated;
 
-    /// Index of the primary's table and what is in it.
+    /// Lists the primary's objects. Returns the index, the versions, and the full objects if the
+    /// list includes them.
     async fn theirs(server: &Server, options: QueryOptions) -> Result<(Index, Versions, Vec<Arc<Self::Row>>)>;
 
-    /// What is here.
+    /// Returns the versions of the local replicas.
     fn ours(server: &Server) -> Versions;
 
-    /// Some of the primary's objects; those that came with the list need not be fetched.
+    /// Fetches objects from the primary by ID. Not needed if the list included them.
     async fn fetch(server: &Server, options: QueryOptions, ids: Vec<String>) -> Result<Vec<Arc<Self::Row>>>;
 
     /// Returns whether the local copy of an object has expired, so that losing it does not matter.
@@ -63,25 +64,25 @@ pub(super) trait ReplicatedKind {
         false
     }
 
-    /// Id of an object.
+    /// Returns an object's ID.
     fn id(row: &Self::Row) -> &str;
 
-    /// The entry of the log that stores some.
+    /// Builds the Raft command that stores these objects.
     fn store(rows: Vec<Self::Row>) -> Command;
 
-    /// The entry of the log that removes some.
+    /// Builds the Raft command that deletes these objects.
     fn remove(ids: Vec<String>) -> Command;
 
-    /// Notes how far the copies are.
+    /// Records the replicated index in the status.
     fn note(status: &mut AclReplicationStatus, index: Index);
 }
 
-/// Why a round could not end.
+/// Why a replication round failed.
 #[derive(Debug)]
 enum Trouble {
     /// There is no replication token.
     NoToken,
-    /// Something failed.
+    /// An RPC or Raft apply failed.
     Failed(Error),
 }
 
@@ -91,7 +92,7 @@ impl From<Error> for Trouble {
     }
 }
 
-/// Copies one kind of object for as long as this server leads.
+/// Leader task: replicates one kind of object.
 pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
     let mut rounds = Pace::new(ROUND.0, ROUND.1);
     let mut apply = Pace::new(APPLY.0, APPLY.1);
@@ -128,7 +129,7 @@ pub(super) async fn run<K: ReplicatedKind>(server: &Server) {
     }
 }
 
-/// Options of questions to the primary.
+/// Returns the options for queries to the primary.
 fn options(server: &Server, last: Index) -> Result<QueryOptions, Trouble> {
     let token = server.config().acl.tokens.replication();
     if token.is_empty() {
@@ -137,7 +138,7 @@ fn options(server: &Server, last: Index) -> Result<QueryOptions, Trouble> {
     Ok(QueryOptions { token, min_query_index: last, ..QueryOptions::default() })
 }
 
-/// One comparison with the primary; the index that the copies are good for.
+/// Runs one replication round and returns the replicated index.
 async fn round<K: ReplicatedKind>(server: &Server, last: Index, apply: &mut Pace) -> Result<Index, Trouble> {
     let (index, theirs, mut rows) = K::theirs(server, options(server, last)?).await?;
     let loses_data = |highest| {
@@ -170,7 +171,7 @@ async fn round<K: ReplicatedKind>(server: &Server, last: Index, apply: &mut Pace
     Ok(index)
 }
 
-/// What is to be removed, and what is to be fetched.
+/// Returns the IDs to delete and the IDs to fetch.
 fn difference(ours: &Versions, theirs: &Versions, last: Index) -> (Vec<String>, Vec<String>) {
     let gone = ours.keys().filter(|id| !theirs.contains_key(*id));
     let other = |(id, version): &(&String, &Version)| match ours.get(*id) {
@@ -181,7 +182,7 @@ fn difference(ours: &Versions, theirs: &Versions, last: Index) -> (Vec<String>, 
     (gone.cloned().collect(), wanted.cloned().collect())
 }
 
-/// Rows in groups of about so many bytes.
+/// Splits rows into batches of about `max` bytes.
 fn batches<T: Serialize>(rows: Vec<T>, most: usize) -> Vec<Vec<T>> {
     let (mut batches, mut bytes) = (Vec::new(), most);
     for row in rows {
@@ -191,7 +192,7 @@ fn batches<T: Serialize>(rows: Vec<T>, most: usize) -> Vec<Vec<T>> {
             bytes = 0;
         }
         bytes += size;
-        batches.last_mut().expect("just made").push(row);
+        batches.last_mut().expect("a batch was pushed above").push(row);
     }
     batches
 }
@@ -348,7 +349,7 @@ impl ReplicatedKind for Tokens {
     }
 
     fn remove(token_ids: Vec<String>) -> Command {
-        // what requests without a token stand for is never removed
+        // The anonymous token is never deleted.
         let token_ids = token_ids.into_iter().filter(|accessor| accessor != ANONYMOUS_ACCESSOR).collect();
         Command::AclTokenDelete(AclTokenBatchDelete { token_ids })
     }

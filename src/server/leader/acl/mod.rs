@@ -1,5 +1,5 @@
-//! Access control: what a new leader makes sure of, tokens whose time is over, and copies of what the primary datacenter
-//! has (`spec/acl-and-tls.md` 2.1, 5.5, 11).
+//! ACL leader tasks: initialization, reaping of expired tokens, and replication from the primary
+//! datacenter (`spec/acl-and-tls.md` 2.1, 5.5, 11).
 
 mod copy;
 mod reap;
@@ -20,7 +20,7 @@ use tribune_types::{
 /// Description of the token of `acl.tokens.initial_management`.
 const INITIAL_DESCRIPTION: &str = "Initial Management Token";
 
-/// Makes sure of everything that requests rely on; comes before the first of them is served.
+/// Creates the builtin policies and tokens. Runs before a new leader serves requests.
 pub(super) async fn initialize(server: &Server) -> Result<()> {
     let acl = &server.config().acl;
     if !acl.enabled {
@@ -46,7 +46,7 @@ pub(super) async fn primary_index(server: &Server, kind: Replicated, query: Quer
     })
 }
 
-/// Copies the ACL system of the primary datacenter; runs in the others.
+/// Leader task in secondary datacenters: replicates ACLs from the primary.
 pub(super) async fn replicate(server: Server) {
     let acl = &server.config().acl;
     if !acl.enabled || acl.is_primary() {
@@ -64,7 +64,7 @@ pub(super) async fn replicate(server: Server) {
     });
 }
 
-/// Says what is missing while nothing can be copied, and what holds until it is there.
+/// Logs that the replication token is missing, and the consequences.
 fn warn_without_token(server: &Server) {
     let acl = &server.config().acl;
     let primary = &acl.primary_datacenter;
@@ -74,12 +74,12 @@ fn warn_without_token(server: &Server) {
     };
     tracing::warn!(
         target: "agent.server.replication.acl",
-        "No replication token: {what} of datacenter {primary} are not copied but asked for there{lost}. \
+        "No replication token: {what} of datacenter {primary} are not replicated and must be resolved remotely{lost}. \
          Set acl.tokens.replication, or run \"acl set-agent-token replication\" on every server"
     );
 }
 
-/// Says that replication has ended when the duty is dropped.
+/// Marks replication as stopped when the leader task is dropped.
 struct Running<'a>(&'a Server);
 
 impl<'a> Running<'a> {
@@ -96,7 +96,7 @@ impl Drop for Running<'_> {
     }
 }
 
-/// Stores the builtin policies, with the rules of this version. One that was renamed keeps its name.
+/// Stores the builtin policies with this version's rules. A renamed policy keeps its name.
 async fn builtin_policies(server: &Server) -> Result<()> {
     for builtin in &BUILTIN_POLICIES {
         let mut policy = builtin.policy();
@@ -114,7 +114,7 @@ async fn builtin_policies(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Stores the management token of the configuration, unless its secret is there already.
+/// Stores the configured initial management token, unless its secret already exists.
 async fn initial_management(server: &Server, secret: &str) -> Result<()> {
     let state = server.store().snapshot();
     if secret.is_empty() || state.acl_token_by_secret(&mut WatchSet::none(), secret).1.is_some() {
@@ -133,7 +133,7 @@ async fn initial_management(server: &Server, secret: &str) -> Result<()> {
     Ok(())
 }
 
-/// Stores the token of requests without one.
+/// Creates the anonymous token if it is missing.
 async fn anonymous(server: &Server) -> Result<()> {
     if server.store().snapshot().acl_token(&mut WatchSet::none(), ANONYMOUS_ACCESSOR).1.is_some() {
         return Ok(());
@@ -152,7 +152,7 @@ async fn anonymous(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Chooses a new secret for the servers themselves.
+/// Generates a new server management token.
 async fn server_management(server: &Server) -> Result<()> {
     let secret = tribune_env::uuid().to_string();
     let entry = SystemMetadataEntry { key: SERVER_MANAGEMENT.into(), value: secret, ..Default::default() };

@@ -1,4 +1,4 @@
-//! Tokens whose time is over.
+//! Deletes expired ACL tokens.
 
 use crate::Server;
 use std::time::Duration;
@@ -7,12 +7,12 @@ use tribune_state::Command;
 use tribune_types::acl::AclTokenBatchDelete;
 use tribune_types::{Result, Timestamp};
 
-/// Most tokens that go with one entry of the log.
+/// Maximum number of tokens deleted in one Raft entry.
 const BATCH: usize = 4096;
-/// Least time between two passes.
+/// Minimum time between passes.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Removes tokens whose time is over: local ones everywhere, global ones in the primary datacenter.
+/// Leader task: deletes expired local tokens and, in the primary datacenter, expired global tokens.
 pub(in crate::leader) async fn reap(server: Server) {
     let acl = &server.config().acl;
     if !acl.enabled {
