@@ -1,4 +1,4 @@
-//! Answers of an agent over HTTP, ours or the reference's.
+//! A data source that queries the HTTP API of a Tribune or Consul agent.
 
 use crate::error::QueryError;
 use crate::facts::{ARE_MESH_GATEWAYS, Answer, ChainOf, EntryOf, InstancesOf, LeafFor, QueryOf, Question};
@@ -13,36 +13,37 @@ use tribune_client::{Body, Client, Error, Method, Params, Path, Response};
 use tribune_types::ErrorKind;
 use tribune_types::spiffe::{SpiffeId, Subject};
 
-/// How long a question waits for another answer.
+/// Wait time of a blocking query.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// A connection without a word is given up after this: the agent lengthens waits a little.
+/// Timeout for a request. It exceeds the wait time, to which the agent adds jitter.
 const SILENCE: Duration = Duration::from_secs(90);
 
-/// Stands for the place of an answer that had none: then the next one comes after a while.
+/// The cursor of a response that had no index or hash. Such a query is polled.
 const NOWHERE: &str = "-";
 
-/// Name of a service that nobody has: what holds for it holds for all of which no intention speaks, where agents do not tell that apart.
+/// A service name that no intention matches. Authorizing it reveals the default policy on agents
+/// that do not report it in a header.
 const NOBODY: &str = "no-service-has-this-name";
 
-/// An agent that is asked over HTTP.
+/// A [`Source`] backed by an agent's HTTP API.
 #[derive(Debug)]
 pub struct Api {
     client: Client,
 }
 
-/// A request for an answer.
+/// The HTTP request for a query.
 struct Asked {
     method: Method,
     path: Path,
     params: Params,
     body: Option<Body>,
-    /// The parameter that says which answer is known; none for what cannot wait.
+    /// Name of the blocking query parameter; `None` if the endpoint does not block.
     cursor: Option<&'static str>,
 }
 
 impl Asked {
-    /// A read that any server may answer, and that waits.
+    /// Builds a blocking GET request that allows stale reads.
     fn read(path: Path) -> Asked {
         Asked { method: Method::GET, path, params: Params::new().with("stale", ""), body: None, cursor: Some("index") }
     }
@@ -54,13 +55,13 @@ impl Asked {
 }
 
 impl Api {
-    /// An agent that this client reaches.
+    /// Creates a source that uses this client.
     pub fn new(client: Client) -> Api {
         Api { client }
     }
 
     fn request(question: &Question) -> Asked {
-        let words = |words: &'static str| Asked::read(words.into());
+        let words = |path: &'static str| Asked::read(path.into());
         let named = |words: &'static str, name: &str| Asked::read(Path::from(words).part(name));
         let matching =
             |side: &str, name: &str| words("/v1/connect/intentions/match").with("by", side).with("name", name);
@@ -150,11 +151,11 @@ impl Api {
         };
         let policy = header(&response, "x-consul-default-intention-policy");
         let answer = match response.status {
-            // nothing is said about it
+            // The agent reports its default intention policy in a header.
             200 if policy.is_some() => read(question, json!({ "Authorized": policy.as_deref() == Some("allow") })),
             404 if is_entry => read(question, json!({})),
             400 | 500 if is_entry && is_unknown_kind(&response) => read(question, json!({})),
-            // agents of another make keep it to themselves
+            // Consul agents do not have this endpoint.
             404 if *question == Question::Peers(()) => read(question, json!([])),
             _ => read(question, response.success().map_err(reason)?.json().map_err(reason)?),
         };
@@ -165,7 +166,7 @@ impl Api {
     }
 }
 
-/// What a request says of a chain that is to be different.
+/// Adds the overrides of a discovery chain query to a request.
 fn chain(of: &ChainOf, asked: Asked) -> Asked {
     let mut body = Map::new();
     if !of.protocol.is_empty() {
@@ -201,7 +202,7 @@ fn reason(error: Error) -> QueryError {
     }
 }
 
-/// `null` says as little as nothing.
+/// Recursively removes null fields, so that they deserialize like absent ones.
 fn without_null(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -217,23 +218,23 @@ fn typed<T: DeserializeOwned>(value: Value) -> serde_json::Result<Arc<T>> {
     T::deserialize(without_null(value)).map(Arc::new)
 }
 
-/// The only value of an object whose key is a name.
+/// Returns the list in an object that has a single key.
 fn only(value: Value) -> Value {
     let Value::Object(fields) = value else { return Value::Null };
     fields.into_iter().next().map_or_else(|| json!([]), |(_, value)| list(value))
 }
 
-/// The names of an object's fields.
+/// Returns the keys of an object.
 fn keys(body: &Value) -> Vec<String> {
     body.as_object().map(|fields| fields.keys().cloned().collect()).unwrap_or_default()
 }
 
-/// An empty list may be written as `null`.
+/// Converts `null` to an empty list.
 fn list(value: Value) -> Value {
     if value.is_null() { json!([]) } else { value }
 }
 
-/// The answer in the body of a response.
+/// Parses a response body into the result of a query.
 pub fn read(question: &Question, mut body: Value) -> serde_json::Result<Answer> {
     Ok(match question {
         Question::Registration(_) => Answer::Registration(typed(body)?),

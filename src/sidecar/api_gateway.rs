@@ -1,5 +1,5 @@
-//! API gateways: like ingress gateways, with routes and certificates that are entries of their own. The leader says which of them belong to a
-//! port (`spec/mesh.md` 2.11, 14).
+//! Proxy configuration for API gateways. Their routes and certificates are separate config entries,
+//! which the leader binds to listeners (`spec/mesh.md` 2.11, 14).
 
 use crate::compute::{Own, Parts, State, complete, identity};
 use crate::facts::{Facts, Missing};
@@ -21,13 +21,13 @@ use tribune_mesh::entries::{
 use tribune_mesh::proxy_state::{self as model, *};
 use tribune_types::NodeService;
 
-/// The sum of the weights of a rule's services.
+/// The total to which the weights of a rule's services are scaled.
 const WEIGHTS: f64 = 1e8;
 
-/// What an API gateway is to do.
+/// Computes the configuration of an API gateway.
 pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let name = &gateway.service;
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let (complete, identity) = (complete(facts, gateway), identity(facts, name, facts.leaf(name.clone())));
     let entry = facts.about(Kind::ApiGateway, name, ApiGateway::of);
     let bound = facts.about(Kind::BoundApiGateway, name, BoundApiGateway::of);
@@ -35,7 +35,7 @@ pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) ->
     let (mut state, places) = (State::new(before), places(&complete));
     let ports: BTreeSet<i64> = entry.listeners.iter().map(|port| port.port).collect();
     for port in &ports {
-        // several listeners of a port have its host and protocol in common
+        // Listeners on the same port share their hostname and protocol.
         let all: Vec<&ApiListener> = entry.listeners.iter().filter(|listener| listener.port == *port).collect();
         state.add(&port.to_string(), at_port(facts, &own, &all, bound, &places));
     }
@@ -45,7 +45,7 @@ pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) ->
     Some(state.told(Some(identity), &complete))
 }
 
-/// A port: its listeners in the entry of the gateway, and what is bound to them.
+/// Builds the listeners and clusters for one port from its bound routes.
 fn at_port(
     facts: &Facts<'_>,
     own: &Own,
@@ -82,7 +82,8 @@ fn at_port(
     Ok(parts)
 }
 
-/// How callers are let in. Who wants certificates has TLS, also while there is none.
+/// Returns the TLS mode of a port. A listener that references certificates uses TLS even while none
+/// is bound.
 fn accept(facts: &Facts<'_>, listeners: &[&ApiListener], bound: &[&BoundListener]) -> Result<Accept, Missing> {
     let Some(asking) = listeners.iter().find(|listener| !listener.tls.certificates.is_empty()) else {
         return Ok(Accept::Plain);
@@ -110,7 +111,7 @@ fn accept(facts: &Facts<'_>, listeners: &[&ApiListener], bound: &[&BoundListener
     })))
 }
 
-/// From a port to services.
+/// Builds the routes of one port.
 struct Ways<'a> {
     facts: &'a Facts<'a>,
     own: &'a Own,
@@ -118,7 +119,8 @@ struct Ways<'a> {
     protocol: &'a str,
 }
 
-/// How exact a match is: the longer path, then more headers, then more parameters (as the Gateway API of Kubernetes has it).
+/// Returns the precedence of a match, as in the Kubernetes Gateway API: longer path, then more
+/// headers, then more query parameters.
 fn exactness(matches: &model::RequestMatch) -> (usize, usize, usize) {
     let path = match &matches.path {
         model::PathMatch::Any => 0,
@@ -128,7 +130,8 @@ fn exactness(matches: &model::RequestMatch) -> (usize, usize, usize) {
 }
 
 impl Ways<'_> {
-    /// Where a service is: what its splitter and resolver say. Routers are for callers in the mesh.
+    /// Builds the route to a service from its splitter and resolver. Routers apply only to callers
+    /// in the mesh.
     fn service(&self, name: &str, clusters: &mut Clusters) -> Result<Route, Missing> {
         let settings = UpstreamSettings { protocol: self.protocol.to_owned(), ..UpstreamSettings::default() };
         let chain = self.facts.chain(chain_of(name, "", &settings))?;
@@ -182,7 +185,7 @@ impl Ways<'_> {
                 splits.push(split);
             }
         }
-        // what is said of the only service is said of the rule where that is silent
+        // If there is only one service, its filters apply wherever the rule has none.
         let only = rule.services.first().filter(|_| rule.services.len() == 1).map(|service| &service.filters);
         let filters = &rule.filters;
         let rewrite = filters.url_rewrite.as_ref().or(only.and_then(|only| only.url_rewrite.as_ref()));
@@ -207,7 +210,7 @@ impl Ways<'_> {
     }
 }
 
-/// Several filters, one after the other.
+/// Combines header filters in order.
 fn headers(request: &[HeaderFilter], response: &[HeaderFilter]) -> Headers {
     let all = |filters: &[HeaderFilter]| {
         let mut all = HeaderChanges::default();

@@ -40,10 +40,10 @@ const MAX_SERVICE_WATCHES: usize = 4;
 /// While this many chains are over budget, no blocking query starts: the agent cache would store its result.
 const MAX_REJECTED: usize = 16;
 
-/// The position of a result that did not come from a blocking query.
+/// The cursor of a result that did not come from a blocking query.
 const POLLED: &str = "polled";
 
-/// What a group of chain queries uses.
+/// The resource usage of a group of chain queries.
 struct Account {
     max_bytes: usize,
     bytes: AtomicUsize,
@@ -64,7 +64,7 @@ impl Account {
     }
 }
 
-/// What the queries for the chains of one service share.
+/// State shared by the chain queries of one service.
 struct Service {
     account: Account,
     watches: Arc<Semaphore>,
@@ -142,7 +142,8 @@ impl ChainQuery {
                 }
                 return Ok((self.admit(answer), next));
             }
-            // overrides can make this chain depend on entries that the watched ones do not, so it is also polled
+            // Overrides can make this chain depend on entries that the watched ones do not, so it
+            // is also polled.
             let _ = timeout(POLL, self.changes.changed()).await;
         }
         let (service, total) = (self.service.clone(), self.total.clone());
@@ -173,7 +174,7 @@ impl ChainQuery {
         if fits {
             return answer;
         }
-        // without its virtual IPs, a transparent proxy would pass the service's traffic through
+        // Without its virtual IPs, a transparent proxy would pass the service's traffic through.
         Answer::Chain(Arc::new(Chain {
             service_name: chain.service_name.clone(),
             protocol: chain.protocol.clone(),

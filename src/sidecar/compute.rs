@@ -1,4 +1,4 @@
-//! From what is known to what the proxy is told.
+//! Computes a proxy's configuration from its inputs.
 
 use crate::facts::{Facts, Missing};
 use crate::routes::Clusters;
@@ -18,44 +18,45 @@ use tribune_types::service::{
 };
 use tribune_types::spiffe::{SpiffeId, Subject};
 
-/// Who the proxy is.
+/// The proxy's own service identity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Own {
-    /// The service that it stands for.
+    /// Service that the proxy represents.
     pub service: String,
-    /// Its trust domain.
+    /// Trust domain of the local cluster.
     pub trust_domain: String,
-    /// Its datacenter.
+    /// Local datacenter.
     pub datacenter: String,
 }
 
 impl Own {
-    /// The identity of a service of this cluster.
+    /// Returns the SPIFFE ID of a service in this cluster.
     pub fn id_of(&self, service: &str, datacenter: &str) -> String {
         let subject = Subject::Service(service.to_owned());
         SpiffeId { host: self.trust_domain.clone(), datacenter: datacenter.to_owned(), subject }.uri()
     }
 
-    /// The name for which a service of this cluster is asked.
+    /// Returns the SNI name of a service in this cluster.
     pub fn sni(&self, service: &str, datacenter: &str) -> String {
         format!("{service}.default.{datacenter}.internal.{}", self.trust_domain)
     }
 }
 
-/// Listeners, and the clusters to which they lead.
+/// A fragment of a proxy's configuration: listeners and the clusters that they route to.
 #[derive(Debug, Default)]
 pub struct Parts {
-    /// The listeners.
+    /// Listeners.
     pub listeners: Vec<Listener>,
-    /// The clusters by name.
+    /// Clusters by name.
     pub clusters: Clusters,
 }
 
-/// What a proxy is to do by all that is known. None while too little is known to begin: then what holds goes on. A part of
-/// which something is missing stays what it is in `before`.
+/// Computes a proxy's configuration. Returns `None` while essential inputs are missing, in which
+/// case the current configuration stays in effect. A part with missing inputs is copied from
+/// `before`.
 pub fn compute(facts: &Facts<'_>, proxy: &str, before: &ProxyState) -> Option<ProxyState> {
     let registration = facts.registration(proxy.to_owned()).ok()?;
-    // all is asked before anything is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let mesh = facts.mesh_defaults(());
     let state = match registration.kind.as_str() {
         CONNECT_PROXY => sidecar(facts, registration, before),
@@ -70,10 +71,10 @@ pub fn compute(facts: &Facts<'_>, proxy: &str, before: &ProxyState) -> Option<Pr
     Some(ProxyState { mesh, ..state })
 }
 
-/// What the proxy beside a service is to do.
+/// Computes the configuration of a sidecar proxy.
 fn sidecar(facts: &Facts<'_>, registration: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let service = &registration.proxy.destination_service_name;
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let (complete, identity) = (complete(facts, registration), identity(facts, service, facts.leaf(service.clone())));
     let _ = (facts.intentions(service.clone()), facts.open_by_default(service.clone()));
     let (complete, (identity, own)) = (complete.ok()?, identity.ok()?);
@@ -96,7 +97,7 @@ fn sidecar(facts: &Facts<'_>, registration: &NodeService, before: &ProxyState) -
     Some(ProxyState { outbound, ..state.told(Some(identity), &complete) })
 }
 
-/// What did not change stays the very same.
+/// Returns the old `Arc` if the value is unchanged, so that consumers can compare pointers.
 fn kept<T: PartialEq>(new: T, old: Option<&Arc<T>>) -> Arc<T> {
     match old {
         Some(old) if **old == new => old.clone(),
@@ -108,7 +109,7 @@ fn same(new: Arc<Cluster>, old: Option<&Arc<Cluster>>) -> Arc<Cluster> {
     old.filter(|old| **old == new).cloned().unwrap_or(new)
 }
 
-/// A state in the making.
+/// A builder for a [`ProxyState`].
 pub struct State<'a> {
     parts: Parts,
     before: &'a ProxyState,
@@ -117,12 +118,12 @@ pub struct State<'a> {
 }
 
 impl State<'_> {
-    /// Nothing is there yet.
+    /// Creates an empty builder. `before` is the previous state.
     pub fn new(before: &ProxyState) -> State<'_> {
         State { parts: Parts::default(), before, restored: HashSet::new() }
     }
 
-    /// The whole, for a proxy with this registration.
+    /// Builds the state for a proxy with this registration.
     pub fn told(self, identity: Option<Identity>, proxy: &NodeService) -> ProxyState {
         let before = self.before;
         let known: HashMap<&str, &Arc<Listener>> =
@@ -147,7 +148,8 @@ impl State<'_> {
         }
     }
 
-    /// Adds what belongs to a service that is used or served, or what there was of it.
+    /// Adds the listeners and clusters for a name. If their inputs are missing, the previous ones
+    /// are used.
     pub fn add(&mut self, name: &str, found: Result<Parts, Missing>) {
         if found.is_err() && !self.restored.insert(name.to_owned()) {
             return;
@@ -167,15 +169,16 @@ impl State<'_> {
     }
 }
 
-/// The registration with what entries say where it is silent.
+/// Returns the registration merged with its central configuration.
 ///
 /// # Errors
-/// An entry is unknown. A failed query never counts as an absent entry, which could drop a required filter.
+/// Returns an error if an entry is unknown. A failed query never counts as an absent entry, which
+/// could drop a required filter.
 pub fn complete(facts: &Facts<'_>, registration: &NodeService) -> Result<NodeService, Missing> {
     let name = &question(registration).name;
     let (proxies, service) = (facts.proxy_defaults(()), facts.service_defaults(name.clone()));
     let (proxies, service) = (proxies?.clone(), service?.clone());
-    // chains know the protocols of the services that are used, and by more entries than these two
+    // Leave upstream protocols to the discovery chains, which consider more entries than these two.
     let protocol = proxies.config.get("protocol").cloned();
     let mut config = proxies.config.clone();
     config.remove("protocol");
@@ -190,10 +193,10 @@ pub fn complete(facts: &Facts<'_>, registration: &NodeService) -> Result<NodeSer
     Ok(complete)
 }
 
-/// Who the proxy is when it stands for a service with this certificate.
+/// Builds the proxy's mTLS identity for a service from its leaf certificate.
 ///
 /// # Errors
-/// Certificates are not known.
+/// Returns an error if the leaf, the roots or the peers are unknown.
 pub fn identity(
     facts: &Facts<'_>,
     service: &str,

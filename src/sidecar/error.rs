@@ -3,7 +3,7 @@
 use std::fmt;
 use tribune_types::{Error, ErrorKind};
 
-/// Why a query has no result.
+/// The reason why a query has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueryError {
     /// The servers rejected the query and will do so again, for example because the object or the

@@ -1,4 +1,4 @@
-//! What a proxy has to know: each question with the type of its answer.
+//! The data that a proxy's configuration depends on: each query and the type of its result.
 
 use crate::budget::RouteBudget;
 use std::cell::RefCell;
@@ -14,54 +14,56 @@ use tribune_types::prepared_query::PreparedQueryExecuteResponse;
 use tribune_types::service::TERMINATING_GATEWAY;
 use tribune_types::{CheckServiceNode, NodeService};
 
-/// The chain of a service, with what its user wants to be different. What is empty changes nothing.
+/// A query for the discovery chain of a service. Empty overrides have no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChainOf {
-    /// The service.
+    /// Name of the service.
     pub service: String,
-    /// Where it is looked for; the agent's datacenter when empty.
+    /// Datacenter to evaluate in; the agent's if empty.
     pub datacenter: String,
-    /// Protocol.
+    /// Protocol override.
     pub protocol: String,
-    /// How traffic leaves the datacenter.
+    /// Mesh gateway mode override.
     pub mesh_gateway: String,
-    /// How long a connection may take, milliseconds.
+    /// Connect timeout override, in milliseconds.
     pub connect_timeout_ms: i64,
 }
 
-/// The certificate of a gateway that programs outside of the mesh see: besides, it is good for all names below `ingress.`
+/// A query for the leaf certificate that an ingress gateway presents to external clients. It is
+/// also valid for all names under `ingress.`
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeafFor {
-    /// The gateway.
+    /// Name of the gateway.
     pub service: String,
-    /// Further names for which it is good.
+    /// Additional DNS names.
     pub hosts: Vec<String>,
 }
 
-/// A config entry.
+/// A query for a config entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryOf {
-    /// Its kind.
+    /// Kind of the entry.
     pub kind: Kind,
-    /// Its name.
+    /// Name of the entry.
     pub name: String,
 }
 
-/// Instances of a service that speak the mesh's TLS: its proxies, or itself.
+/// A query for the instances of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InstancesOf {
-    /// The service.
+    /// Name of the service.
     pub service: String,
-    /// Where they are; the agent's datacenter when empty.
+    /// Datacenter of the instances; the agent's if empty.
     pub datacenter: String,
-    /// The cluster that lets this one use them; this one when empty.
+    /// Peer that exports the service; empty for the local cluster.
     pub peer: String,
-    /// An expression that is true of them.
+    /// Filter expression.
     pub filter: String,
 }
 
 impl InstancesOf {
-    /// The expression for instances in the mesh. A terminating gateway looks itself which instances of the service are meant.
+    /// Returns the filter for mesh-capable instances. Terminating gateways always pass it, because
+    /// they apply the subset filter themselves.
     pub fn filter_in_mesh(&self) -> String {
         if self.filter.is_empty() {
             return String::new();
@@ -70,59 +72,59 @@ impl InstancesOf {
     }
 }
 
-/// What a prepared query finds.
+/// A query that executes a prepared query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueryOf {
-    /// Its name or id.
+    /// Name or ID of the prepared query.
     pub name: String,
-    /// Where it is asked; the agent's datacenter when empty.
+    /// Datacenter to execute it in; the agent's if empty.
     pub datacenter: String,
 }
 
-/// An expression that is true of the instances of mesh gateways in a list of services.
+/// A filter expression that selects mesh gateways in a service list.
 pub const ARE_MESH_GATEWAYS: &str = "ServiceKind == \"mesh-gateway\"";
 
-/// Why there is no answer.
+/// The reason why an input is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// It is on its way.
+    /// The query has not returned yet.
     Yet,
-    /// It was refused, or nobody could be asked.
+    /// The query was rejected or failed.
     Refused,
 }
 
-/// What has become of a question.
+/// The state of a query that has returned at least once.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fact {
-    /// Its last answer.
+    /// The latest result.
     Known(Answer),
     /// The query has failed and has never succeeded.
     Refused,
 }
 
-/// What is known, and a list of what was asked for.
+/// The inputs of one computation. It records every query that the computation requests.
 pub struct Facts<'a> {
     known: &'a BTreeMap<Question, Fact>,
     asked: RefCell<BTreeSet<Question>>,
-    /// What the routes of this computation use.
+    /// Memory used by the routes of this computation.
     pub(crate) routes: RefCell<RouteBudget>,
 }
 
 impl<'a> Facts<'a> {
-    /// Nobody has asked yet.
+    /// Wraps the known results, with no query requested yet.
     pub fn new(known: &'a BTreeMap<Question, Fact>) -> Facts<'a> {
         Facts { known, asked: RefCell::default(), routes: RefCell::default() }
     }
 
-    /// All that was asked for.
+    /// Returns the queries that were requested.
     pub fn asked(self) -> BTreeSet<Question> {
         self.asked.into_inner()
     }
 
-    /// What a config entry of a kind says.
+    /// Returns a config entry as its concrete type.
     ///
     /// # Errors
-    /// It is not known.
+    /// Returns an error if the entry is not known.
     pub fn about<T>(
         &self,
         kind: Kind,
@@ -149,22 +151,22 @@ impl Question {
         match self {
             Question::Instances(of) | Question::Members(of) => !of.datacenter.is_empty(),
             Question::MeshGateways(datacenter) => !datacenter.is_empty(),
-            // a prepared query can fail over to other datacenters
+            // A prepared query can fail over to other datacenters.
             Question::Query(_) => true,
             _ => false,
         }
     }
 }
 
-macro_rules! questions {
+macro_rules! data_queries {
     ($($(#[$doc:meta])* $name:ident($about:ty) => $reply:ty, $get:ident;)*) => {
-        /// Something that a proxy has to know.
+        /// A query for data that a proxy depends on.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Question {
             $($(#[$doc])* $name($about),)*
         }
 
-        /// The answer to the question of the same name.
+        /// The result of the [`DataQuery`] variant with the same name.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Answer {
             $($(#[$doc])* $name(Arc<$reply>),)*
@@ -175,7 +177,7 @@ macro_rules! questions {
                 $(#[$doc])*
                 ///
                 /// # Errors
-                /// It is not known.
+                /// Returns an error if the result is not known.
                 pub fn $get(&self, about: $about) -> Result<&'a $reply, Missing> {
                     match self.find(Question::$name(about))? {
                         Answer::$name(reply) => Ok(reply),
@@ -187,53 +189,53 @@ macro_rules! questions {
     };
 }
 
-questions! {
-    /// The registration of a proxy, by its id.
+data_queries! {
+    /// The registration of a proxy, by ID.
     Registration(String) => NodeService, registration;
-    /// Whose certificates are trusted.
+    /// The CA roots.
     Roots(()) => IndexedCaRoots, roots;
-    /// The certificate of a service.
+    /// The leaf certificate of a service.
     Leaf(String) => IssuedCert, leaf;
-    /// The certificate of a gateway for programs outside of the mesh.
+    /// The leaf certificate that an ingress gateway presents to external clients.
     IngressLeaf(LeafFor) => IssuedCert, ingress_leaf;
-    /// Intentions about calls of a service, in their order.
+    /// The intentions that match a destination, in precedence order.
     Intentions(String) => Vec<Intention>, intentions;
-    /// Intentions about calls by a service, in their order.
+    /// The intentions that match a source, in precedence order.
     IntentionsOf(String) => Vec<Intention>, intentions_of;
-    /// Whether a service may be called when no intention is about it.
+    /// Whether the default policy allows traffic to a service that matches no intention.
     OpenByDefault(String) => bool, open_by_default;
-    /// How all proxies behave.
+    /// The `proxy-defaults` entry.
     ProxyDefaults(()) => ProxyDefaults, proxy_defaults;
-    /// How a service behaves.
+    /// The `service-defaults` entry of a service.
     ServiceDefaults(String) => ServiceDefaults, service_defaults;
-    /// Which instances services have, as far as that is said of any.
+    /// All `service-resolver` entries.
     Resolvers(()) => Vec<ServiceResolver>, resolvers;
-    /// A config entry; one that says nothing when there is none.
+    /// A config entry, or an empty one if it does not exist.
     Entry(EntryOf) => ConfigEntry, entry;
-    /// The services behind a gateway.
+    /// The services of a gateway.
     GatewayServices(String) => Vec<GatewayService>, gateway_services;
-    /// Somebody whose tokens are believed.
+    /// A `jwt-provider` entry.
     JwtProvider(String) => JwtProvider, jwt_provider;
-    /// What holds for the mesh as a whole.
+    /// The `mesh` entry.
     MeshDefaults(()) => MeshDefaults, mesh_defaults;
-    /// Where connections and requests for a service go.
+    /// The discovery chain of a service.
     Chain(ChainOf) => Chain, chain;
-    /// Instances of a service.
+    /// The mesh-capable instances of a service: its proxies, or itself if it is Connect-native.
     Instances(InstancesOf) => Vec<CheckServiceNode>, instances;
-    /// Instances of a service themselves.
+    /// The instances of a service itself, as opposed to its proxies.
     Members(InstancesOf) => Vec<CheckServiceNode>, members;
-    /// Names of the mesh gateways of a datacenter; the agent's own when empty.
+    /// The service names of the mesh gateways in a datacenter; the agent's if empty.
     MeshGateways(String) => Vec<String>, mesh_gateways;
-    /// Names of all datacenters.
+    /// The names of all datacenters.
     Datacenters(()) => Vec<String>, datacenters;
-    /// What a prepared query finds.
+    /// The result of a prepared query.
     Query(QueryOf) => PreparedQueryExecuteResponse, query;
-    /// Names of all services, or of those that a peer lets this cluster use.
+    /// The names of all local services, or of those imported from a peer.
     Services(String) => Vec<String>, services;
-    /// Other clusters.
+    /// The cluster peers.
     Peers(()) => Vec<MeshPeer>, peers;
-    /// The domain of DNS names, without a final dot.
+    /// The DNS domain, without a trailing dot.
     Domain(()) => String, domain;
-    /// Mesh gateways by datacenter, as each tells of its own.
+    /// The mesh gateways of each datacenter, from the federation states.
     FederatedGateways(()) => BTreeMap<String, Vec<CheckServiceNode>>, federated_gateways;
 }

@@ -21,13 +21,13 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tribune_mesh::proxy_state::ProxyState;
 
-/// How often questions are asked again that cannot wait for another answer.
+/// Poll interval for queries that cannot block.
 pub const POLL: Duration = Duration::from_secs(10);
 
-/// First pause after a failure; each further one is twice as long.
+/// Initial backoff after a failure. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Longest pause after a failure.
+/// Maximum backoff after a failure.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// How long the first state waits for other datacenters once all local inputs are known. It exceeds
@@ -38,27 +38,29 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(7);
 /// may briefly not know a valid token.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An answer that is still the same and comes sooner than this was not waited for.
+/// An unchanged result that arrives sooner than this did not block, so the next query is delayed.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);
 
-/// Answers that have come and were not looked at yet.
+/// Capacity of the channel for unprocessed updates.
 const WAITING: usize = 64;
 
-/// Where an answer stands, as its source writes it; empty for none.
+/// The position of a result for a blocking query, such as an index or hash, in the source's own
+/// format. It is empty before the first result.
 pub type Seen = String;
 
-/// Who answers questions.
+/// A data source that executes queries.
 pub trait Source: Send + Sync + 'static {
-    /// The answer to a question: at once when `seen` is empty, else when it is another one than that, or after a while.
+    /// Executes a query. It returns immediately if `seen` is empty; otherwise it blocks until the
+    /// result changes or a wait time passes.
     ///
     /// # Errors
-    /// The query was rejected, or it failed.
+    /// Returns an error if the query is rejected or fails.
     fn ask<'a>(&'a self, question: &'a Question, seen: &'a Seen) -> BoxFuture<'a, Result<(Answer, Seen), QueryError>>;
 
     /// Returns the current result of a query, and leaves no cache entry that stores or refreshes it.
     ///
     /// # Errors
-    /// The query was rejected, or it failed.
+    /// Returns an error if the query is rejected or fails.
     fn ask_uncached<'a>(&'a self, question: &'a Question) -> BoxFuture<'a, Result<Answer, QueryError>> {
         Box::pin(async move { Ok(self.ask(question, &Seen::new()).await?.0) })
     }
@@ -68,7 +70,7 @@ pub trait Source: Send + Sync + 'static {
     fn record_inputs(&self, _inputs: &mut dyn Iterator<Item = (&Question, &Fact)>) {}
 }
 
-/// What a query reports to its follower.
+/// A message from a query task to its follower.
 enum Update {
     /// A new result.
     Result(Answer),
@@ -81,7 +83,7 @@ enum Update {
 /// An update and its query.
 type Told = (Question, Update);
 
-/// A question that is kept open until this is dropped.
+/// A running query. Dropping it cancels the task.
 struct Open {
     fact: Option<Fact>,
     /// There has been a result or a rejection, so the first state does not wait for this query.
@@ -97,7 +99,7 @@ impl Drop for Open {
     }
 }
 
-/// Follows what a proxy is to do, until it is dropped.
+/// Keeps a proxy's configuration up to date until dropped.
 pub struct Follower {
     state: watch::Receiver<Arc<ProxyState>>,
     kind: watch::Receiver<String>,
@@ -112,7 +114,8 @@ impl Drop for Follower {
 }
 
 impl Follower {
-    /// Follows the proxy with this id. What is `known` is not asked for.
+    /// Starts watching the proxy with this ID. Results in `known` are used as given and never
+    /// queried.
     pub fn start(source: Arc<dyn Source>, proxy: &str, known: Vec<(Question, Answer)>) -> Follower {
         let (publish, state) = watch::channel(Arc::default());
         let (publish_kind, kind) = watch::channel(String::new());
@@ -132,7 +135,7 @@ impl Follower {
         self.kind.clone()
     }
 
-    /// What the proxy is told.
+    /// Returns a receiver for the proxy's configuration.
     pub fn state(&self) -> watch::Receiver<Arc<ProxyState>> {
         self.state.clone()
     }
@@ -168,7 +171,7 @@ async fn follow(
             over_budget = rejected;
             (state, kind, facts.asked())
         };
-        // without a state the computation ended early, and did not reach all queries that it needs
+        // Without a state the computation ended early, and did not reach all queries that it needs.
         if state.is_some() {
             open.retain(|question, _| asked.contains(question));
         }
@@ -201,13 +204,13 @@ async fn follow(
         };
         let Ok(first) = received else {
             for (query, open) in open.iter_mut().filter(|(_, open)| !open.is_resolved) {
-                tracing::warn!(target: "proxy", proxy, ?query, "starting without a result from another datacenter");
+                tracing::warn!(target: "proxy", proxy, query = ?query, "starting without a result from another datacenter");
                 (open.fact, open.is_resolved) = (Some(Fact::Refused), true);
             }
             continue;
         };
         let Some(first) = first else { return };
-        // what came together is looked at together
+        // Apply all queued updates before recomputing.
         let mut next = Some(first);
         while let Some((question, answer)) = next {
             if let Some(open) = open.get_mut(&question) {
@@ -241,8 +244,8 @@ fn start(
     }
 }
 
-/// The last answer stands until there is another one, whoever cannot be asked meanwhile. `failure` is what was said last: one agent that
-/// is away fails all questions.
+/// Applies an update to a query's state. After an error the last result stays in use. `failure` is
+/// the last logged error: an unreachable agent fails every query, and is logged only once.
 fn note(proxy: &str, question: &Question, open: &mut Open, update: Update, failure: &mut String) {
     match update {
         Update::Result(answer) => {
@@ -265,8 +268,8 @@ fn note(proxy: &str, question: &Question, open: &mut Open, update: Update, failu
     }
 }
 
-/// Asks one question again and again, and tells what is new: other answers, the first error in a row,
-/// a rejection after failures, and a lasting denial of intentions.
+/// Runs one query in a loop and reports changes: new results, the first of consecutive errors, a
+/// rejection after failures, and a lasting denial of intentions.
 async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Sender<Told>) {
     let (mut seen, mut last, mut pause) = (Seen::new(), None, FIRST_PAUSE);
     let (mut last_error, mut denied_since) = (None, None);
@@ -303,7 +306,7 @@ async fn keep_asking(source: Arc<dyn Source>, question: Question, tell: mpsc::Se
                 {
                     return;
                 }
-                // all agents of a machine come back at once, and so do not all who ask them
+                // Add jitter, so that the clients of a restarted agent do not all retry together.
                 let spread = rand::random_range(0.5..1.0);
                 sleep(pause.mul_f64(spread)).await;
                 (seen, pause) = (Seen::new(), (pause * 2).min(LONGEST_PAUSE));

@@ -1,4 +1,5 @@
-//! What all gateways have in common: where they listen (`spec/mesh.md` 13.5).
+//! Helpers shared by all gateway kinds: bind addresses, listeners and service subsets
+//! (`spec/mesh.md` 13.5).
 
 use crate::compute::{Own, Parts};
 use crate::inbound::{HANDSHAKE_TIMEOUT, PUBLIC};
@@ -11,21 +12,22 @@ use tribune_mesh::entries::resolver::Subset;
 use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
 
-/// Services behind a gateway, or at one of its ports, at most.
+/// Maximum number of services per gateway or per gateway port.
 pub const MOST: usize = 1000;
 
-/// Settings of gateways, with the names that older versions gave them.
+/// Returns the current and the legacy key of a gateway setting.
 fn setting(name: &str) -> [String; 2] {
     ["envoy_gateway", "envoy_mesh_gateway"].map(|prefix| format!("{prefix}_{name}"))
 }
 
 fn place(address: &str, port: i64) -> Option<SocketAddr> {
-    // a name stands for a machine and not for one of its addresses
+    // A host name identifies the machine and not one address, so bind to all.
     let address = address.parse().unwrap_or(IpAddr::from(Ipv4Addr::UNSPECIFIED));
     Some((address, u16::try_from(port).ok()?).into())
 }
 
-/// The addresses of a gateway: that of its registration, its tagged ones, and those that its settings name. The port may be 0.
+/// Returns the addresses that a gateway binds to: its registered address, its tagged addresses and
+/// those in its settings. A port may be 0.
 pub fn places(gateway: &NodeService) -> Vec<SocketAddr> {
     let settings = Opaque(gateway.proxy.config.as_ref());
     let is_set = |name: &str| setting(name).iter().any(|name| settings.flag(name));
@@ -49,7 +51,7 @@ pub fn places(gateway: &NodeService) -> Vec<SocketAddr> {
     }
     let mut seen = BTreeSet::new();
     found.retain(|place| seen.insert(*place));
-    // who listens at all addresses has the others already
+    // A wildcard address already covers the specific ones on its port.
     let everywhere: Vec<SocketAddr> = found.iter().filter(|place| place.ip().is_unspecified()).copied().collect();
     found.retain(|place| {
         place.ip().is_unspecified()
@@ -58,7 +60,7 @@ pub fn places(gateway: &NodeService) -> Vec<SocketAddr> {
     found
 }
 
-/// A listener of a gateway without anything behind it yet.
+/// Builds a gateway listener without routes.
 pub fn listener(name: String, bind: Bind, accept: Accept, protocol: Protocol) -> Listener {
     Listener {
         name,
@@ -72,13 +74,13 @@ pub fn listener(name: String, bind: Bind, accept: Accept, protocol: Protocol) ->
     }
 }
 
-/// The name of a listener that there is once for each address.
+/// Returns a unique name for a listener that exists once per address.
 pub fn name_at(name: &str, number: usize, place: SocketAddr) -> String {
     if number == 0 { name.to_owned() } else { format!("{name}/{place}") }
 }
 
-/// The listeners at the addresses of a gateway, where its checks connect. There is always one, also without any address: it tells that
-/// the gateway is there.
+/// Builds the listeners at a gateway's own addresses, which its health checks connect to. There is
+/// always at least one, even without an address, to signal that the gateway is configured.
 pub fn public(places: &[SocketAddr], accept: &Accept, protocol: Protocol) -> Parts {
     let mut binds: Vec<(String, Bind)> = places
         .iter()
@@ -93,17 +95,17 @@ pub fn public(places: &[SocketAddr], accept: &Accept, protocol: Protocol) -> Par
     Parts { listeners: binds.into_iter().map(listener).collect(), ..Parts::default() }
 }
 
-/// A service as the mesh asks a gateway for it: the whole, or one of its subsets.
+/// A service, or one of its subsets, as it is addressed through a gateway.
 pub struct Part {
     /// Name in logs and metrics: `db`, `db/v1`.
     pub name: String,
-    /// For which the TLS handshake asks.
+    /// SNI name that selects it.
     pub sni: String,
-    /// Which instances are meant; those in warning may be left out.
+    /// Filter for the instances, which may exclude those in the warning state.
     pub subset: Subset,
 }
 
-/// All parts of a service.
+/// Returns the whole service followed by each of its subsets.
 pub fn parts(own: &Own, service: &str, resolver: &ServiceResolver) -> Vec<Part> {
     let whole = own.sni(service, &own.datacenter).to_lowercase();
     let of_subset = |(name, subset): (&String, &Subset)| Part {

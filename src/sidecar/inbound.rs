@@ -1,4 +1,4 @@
-//! What comes in: from the mesh by the rules of the service, and to exposed paths from anywhere.
+//! Inbound listeners of a sidecar: the mTLS public listener, and listeners for exposed paths.
 
 use crate::compute::{Own, Parts};
 use crate::facts::{Facts, Missing};
@@ -13,22 +13,23 @@ use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
 use tribune_types::service::{ConnectProxyConfig, ExposePath, PERMISSIVE};
 
-/// Name of the listener for the mesh, in logs and metrics.
+/// Name of the inbound mTLS listener in logs and metrics.
 pub const PUBLIC: &str = "public_listener";
 
-/// Name of the application beside the proxy, in logs and metrics.
+/// Name of the local application's cluster in logs and metrics.
 const APPLICATION: &str = "local_app";
 
-/// Time for a connection to the application where nothing is said about it.
+/// Default timeout for connecting to the local application.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for the TLS handshake where nothing is said about it.
+/// Default timeout for the TLS handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Mode of a socket on which only TLS is spoken: everybody of the machine may knock.
+/// File mode of a Unix socket that requires mTLS. Any local user may connect.
 const SOCKET_MODE: u32 = 0o666;
 
-/// The address on which a proxy listens: all of the machine, unless it is registered with one of loopback.
+/// Returns the bind address of a proxy. By default it is the wildcard address, unless the proxy is
+/// registered on loopback.
 fn listening(proxy: &NodeService, settings: Opaque<'_>) -> IpAddr {
     let registered = proxy.address.parse::<IpAddr>().ok();
     let default = match registered {
@@ -39,7 +40,7 @@ fn listening(proxy: &NodeService, settings: Opaque<'_>) -> IpAddr {
     settings.text("bind_address").parse().unwrap_or(default)
 }
 
-/// The address at which a proxy exposes checks: for the agent, which is on the same machine.
+/// Returns the address on which a proxy exposes health checks to the local agent.
 pub fn check_address(proxy: &NodeService) -> IpAddr {
     let address = listening(proxy, Opaque(proxy.proxy.config.as_ref()));
     if address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address }
@@ -53,7 +54,7 @@ fn application(proxy: &ConnectProxyConfig, port: i64) -> Option<Address> {
     address(host.unwrap_or("127.0.0.1"), port)
 }
 
-/// A program beside the proxy.
+/// Builds the cluster for a local application.
 fn beside(name: &str, address: Address, protocol: Protocol, connect_timeout: Duration) -> Arc<Cluster> {
     let endpoints = vec![Endpoint { address, weight: 1, healthy: true }];
     Arc::new(Cluster {
@@ -66,16 +67,17 @@ fn beside(name: &str, address: Address, protocol: Protocol, connect_timeout: Dur
     })
 }
 
-/// Everything to one cluster.
+/// Builds a route that sends everything to one cluster.
 fn to(cluster: &str) -> Route {
     let split = Split { cluster: cluster.to_owned(), weight: 1, ..Split::default() };
     Route { splits: vec![split], ..Route::default() }
 }
 
-/// The listener for the mesh; there is none without a port, or without an application.
+/// Builds the inbound mTLS listener. The result is empty if the proxy has no port or no local
+/// application.
 ///
 /// # Errors
-/// The rules are not known.
+/// Returns an error if the inputs of the RBAC rules are not known.
 pub fn public(facts: &Facts<'_>, own: &Own, identity: &Identity, proxy: &NodeService) -> Result<Parts, Missing> {
     let settings = Opaque(proxy.proxy.config.as_ref());
     let port = settings.number("bind_port").and_then(|port| i64::try_from(port).ok()).unwrap_or(proxy.port);
@@ -121,14 +123,15 @@ pub fn public(facts: &Facts<'_>, own: &Own, identity: &Identity, proxy: &NodeSer
     Ok(Parts { listeners, clusters: Clusters::from([(APPLICATION.to_owned(), cluster)]) })
 }
 
-/// The port of the application, if callers outside of the mesh reach it too (`spec/mesh.md` 15.3): the system redirects what is meant for it to
-/// the proxy.
+/// Returns the application's port if permissive mTLS lets clients outside the mesh reach it
+/// (`spec/mesh.md` 15.3). The kernel redirects that port to the proxy.
 fn open_port(proxy: &NodeService) -> Option<u16> {
     let port = u16::try_from(proxy.proxy.local_service_port).ok().filter(|port| *port > 0);
     port.filter(|_| proxy.proxy.mutual_tls_mode == PERMISSIVE)
 }
 
-/// Paths that are reached without the mesh. Those of checks are for the agent, which is on the same machine.
+/// Builds the listeners for paths exposed without mTLS. Those of health checks accept only the
+/// local agent.
 pub fn exposed(proxy: &NodeService) -> Parts {
     let settings = Opaque(proxy.proxy.config.as_ref());
     let mut parts = Parts::default();

@@ -1,4 +1,5 @@
-//! Ingress gateways: callers from outside reach services of the mesh at their ports (`spec/mesh.md` 2.7, 14).
+//! Proxy configuration for ingress gateways, through which external clients reach mesh services
+//! (`spec/mesh.md` 2.7, 14).
 
 use crate::compute::{Own, Parts, State, complete, identity};
 use crate::facts::{Facts, LeafFor, Missing};
@@ -17,10 +18,10 @@ use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
 use tribune_types::mesh::GatewayService;
 
-/// What an ingress gateway is to do.
+/// Computes the configuration of an ingress gateway.
 pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let name = &gateway.service;
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let (complete, entry) = (complete(facts, gateway), facts.about(Kind::IngressGateway, name, IngressGateway::of));
     let rows = facts.gateway_services(name.clone());
     let (complete, entry, rows) = (complete.ok()?, entry.ok()?, rows.ok()?);
@@ -33,14 +34,14 @@ pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) ->
     for port in &entry.listeners {
         state.add(&port.port.to_string(), at_port(facts, &own, entry, port, rows, &places));
     }
-    // where checks look whether it is there, unless that is one of its ports
+    // Add listeners for health checks, unless a configured listener already uses the port.
     let is_free = |place: &&SocketAddr| !entry.listeners.iter().any(|port| port.port == i64::from(place.port()));
     let ready: Vec<SocketAddr> = places.iter().filter(is_free).copied().collect();
     state.add("", Ok(public(&ready, &Accept::Plain, Protocol::Http)));
     Some(state.told(Some(identity), &complete))
 }
 
-/// What holds for the TLS of a port: what is said of it, and else of all.
+/// The TLS settings of a listener, with the gateway's settings as the fallback.
 struct Tls<'a> {
     enabled: bool,
     own: Option<&'a GatewayTls>,
@@ -59,7 +60,8 @@ impl<'a> Tls<'a> {
         self.own.map(field).filter(|text| !text.is_empty()).unwrap_or_else(|| field(self.all)).clone()
     }
 
-    /// A certificate that comes from elsewhere, with what is said of all where the port or a service is silent.
+    /// Builds an SDS certificate. Unset fields are inherited from the listener and then from the
+    /// gateway.
     fn fetched(&self, sds: &Sds) -> Certificate {
         let of_port = self.own.and_then(|tls| tls.sds.as_ref());
         let levels = [Some(sds), of_port, self.all.sds.as_ref()];
@@ -93,7 +95,8 @@ fn sds_of(service: &IngressService) -> Option<&Sds> {
     service.tls.as_ref()?.sds.as_ref()
 }
 
-/// Hosts that the certificate of a gateway must have besides; none when nobody sees it.
+/// Returns the additional DNS names for the gateway's leaf certificate, or `None` if no listener
+/// uses TLS.
 fn hosts(entry: &IngressGateway) -> Option<Vec<String>> {
     let mut ports = entry.listeners.iter().filter(|port| Tls::of(entry, port).enabled).peekable();
     ports.peek()?;
@@ -102,7 +105,7 @@ fn hosts(entry: &IngressGateway) -> Option<Vec<String>> {
     Some(hosts.into_iter().collect())
 }
 
-/// The listeners of a port, and everything behind them. Services that may not be seen are left out.
+/// Builds the listeners and clusters for one port. Services that the token cannot read are skipped.
 fn at_port(
     facts: &Facts<'_>,
     own: &Own,
@@ -143,7 +146,7 @@ fn at_port(
     Ok(parts)
 }
 
-/// Ways to a service at a port.
+/// Builds the routes and clusters for one service on a port.
 fn of_service(
     facts: &Facts<'_>,
     own: &Own,

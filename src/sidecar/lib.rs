@@ -1,25 +1,28 @@
-//! The proxy beside a service: what it has to know, and what follows from that (`spec/mesh.md` 9, 11, 13, 15).
+//! Computes the configuration of a sidecar proxy or gateway and keeps it up to date
+//! (`spec/mesh.md` 9, 11, 13, 15).
 //!
-//! [`compute`] makes a [`ProxyState`](tribune_mesh::proxy_state::ProxyState) of what is known, and asks for what it misses: a function
-//! of its arguments. [`Follower`] keeps each of its questions open as a waiting query and computes anew with every answer. Who answers is a
-//! [`Source`]: the HTTP API of an agent for a proxy of its own, the agent itself for those that run inside of it.
+//! [`compute`] is a pure function from [`Inputs`] to a
+//! [`ProxyState`](tribune_mesh::proxy_state::ProxyState), and records which queries it needs. A
+//! [`Follower`] runs each of those as a blocking query and recomputes the state whenever a result
+//! changes. Queries go to a [`Source`]: an agent's HTTP API ([`Api`]) for a standalone proxy, or the
+//! agent itself for proxies that run inside it. [`Sidecar`] connects a follower to the built-in proxy.
 //!
-//! | file | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `facts` | the questions and their answers |
-//! | `compute`, `inbound`, `upstream`, `routes`, `rules` | from what is known to what the proxy is told |
-//! | `redirected` | services that are reached by their virtual addresses |
-//! | `gateway`, `ingress`, `api_gateway` | gateways: where they listen, and the ways into the mesh |
-//! | `terminating`, `mesh_gateway` | the ways out of the mesh, and to other datacenters and clusters |
-//! | `servers` | servers behind mesh gateways that expose them |
-//! | `peers` | other clusters: whom to trust, and how services there are reached |
-//! | `opaque` | free settings of registrations |
-//! | `follow` | open questions, and computing anew |
+//! | `data_sources` | the queries and their result types |
+//! | `compute`, `inbound`, `upstream`, `routes`, `rbac` | building listeners, routes, clusters and RBAC rules |
+//! | `transparent` | transparent proxy: upstreams reached by virtual IP |
+//! | `gateway`, `ingress`, `api_gateway` | common gateway helpers, ingress gateways, API gateways |
+//! | `terminating`, `mesh_gateway` | terminating gateways and mesh gateways |
+//! | `servers` | servers exposed through mesh gateways for WAN federation |
+//! | `peers` | cluster peering: trust bundles and imported services |
+//! | `opaque` | access to the opaque configuration of a registration |
+//! | `follow` | blocking queries and recomputation |
 //! | `budget` | memory budgets for discovery chains and their routes |
-//! | `api` | answers of an agent over HTTP |
+//! | `api` | the HTTP API data source |
 //! | `error` | failed and rejected queries |
 //! | `restrict` | required extensions and allowed paths, for the built-in proxy |
-//! | `run` | a proxy that follows |
+//! | `run` | runs the built-in proxy with a follower |
 
 mod api;
 mod api_gateway;
@@ -45,7 +48,8 @@ mod terminating;
 mod tests;
 mod upstream;
 
-/// Metadata of a gateway's registration: a program of its own does its work, and no agent has to.
+/// Metadata key on a gateway's registration. It marks a gateway that runs as a separate process, so
+/// the agent does not run it.
 pub const OWN_PROCESS: &str = "external-proxy";
 
 pub use api::Api;

@@ -1,5 +1,6 @@
-//! Mesh gateways: connections between datacenters pass through them, encrypted from one end to the other. The name of the TLS handshake leads
-//! to a service of this datacenter or to the gateways of another one, and nowhere else (`spec/mesh.md` 14).
+//! Proxy configuration for mesh gateways, which forward mTLS connections between datacenters
+//! without decrypting them. The SNI selects either a local service or the gateways of another
+//! datacenter, and nothing else is reachable (`spec/mesh.md` 14).
 
 use crate::compute::{Own, Parts, State, complete, identity};
 use crate::facts::{Facts, InstancesOf, Missing};
@@ -19,26 +20,26 @@ use tribune_types::name::is_same;
 use tribune_types::service::{CONSUL_SERVICE, MESH_GATEWAY, PROXY_SUFFIX};
 use tribune_types::spiffe::peered_sni;
 
-/// Services that are reached through a gateway, at most.
+/// Maximum number of services reachable through a gateway.
 const SERVICES: usize = 5000;
 
-/// Names of the mesh gateways of a datacenter that are looked for, at most.
+/// Maximum number of mesh gateway service names queried per datacenter.
 const NAMES: usize = 20;
 
-/// Time for a connection.
+/// Timeout for connecting to an instance or gateway.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The mesh gateways of a datacenter, as one of `own` reaches them.
+/// Returns the endpoints of a datacenter's mesh gateways, as reachable from the local datacenter.
 ///
 /// # Errors
-/// They are not known.
+/// Returns an error if they are not known.
 pub fn gateways(facts: &Facts<'_>, own: &Own, datacenter: &str) -> Result<Vec<Endpoint>, Missing> {
     let is_far = datacenter != own.datacenter;
     let place = if is_far { datacenter.to_owned() } else { String::new() };
     let names = facts.mesh_gateways(place.clone())?;
     let asked =
         |name: &String| InstancesOf { service: name.clone(), datacenter: place.clone(), ..InstancesOf::default() };
-    // agents of old versions name all services: the usual name comes first
+    // Old agents ignore the filter and list all services, so try the default name first.
     let (usual, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == MESH_GATEWAY);
     let found: Vec<_> = usual.into_iter().chain(others).take(NAMES).map(|name| facts.members(asked(name))).collect();
     let mut all = Vec::new();
@@ -49,10 +50,10 @@ pub fn gateways(facts: &Facts<'_>, own: &Own, datacenter: &str) -> Result<Vec<En
     Ok(all)
 }
 
-/// What a mesh gateway is to do.
+/// Computes the configuration of a mesh gateway.
 pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let name = &gateway.service;
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let (complete, identity) = (complete(facts, gateway), identity(facts, name, facts.leaf(name.clone())));
     let services = facts.services(String::new());
     let (resolvers, datacenters) = (facts.resolvers(()), facts.datacenters(()));
@@ -89,12 +90,12 @@ pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) ->
     Some(state.told(Some(identity), &complete))
 }
 
-/// Whether this is the name of proxies, beside which nobody stands.
+/// Returns whether a service name is that of a sidecar proxy.
 pub fn is_proxy(name: &str) -> bool {
     name.ends_with(PROXY_SUFFIX)
 }
 
-/// Leads names to instances that shake hands themselves.
+/// Builds a TLS passthrough listener for these SNI names, and its cluster.
 pub fn passing(name: String, names: Vec<String>, endpoints: Vec<Endpoint>) -> Parts {
     let split = Split { cluster: name.clone(), weight: 1, ..Split::default() };
     let routes = vec![Route { splits: vec![split], ..Route::default() }];
@@ -110,7 +111,8 @@ pub fn passing(name: String, names: Vec<String>, endpoints: Vec<Endpoint>) -> Pa
     Parts { listeners: vec![Listener { routes, ..listener }], clusters: [(name, Arc::new(cluster))].into() }
 }
 
-/// A service of this datacenter; nothing when it has no instance in the mesh.
+/// Builds the listeners for a local service and its subsets. Those without mesh instances are
+/// omitted.
 fn near(facts: &Facts<'_>, own: &Own, service: &str, resolver: Option<&ServiceResolver>) -> Result<Parts, Missing> {
     let mut all = Parts::default();
     for Part { name, sni, subset } in parts(own, service, resolver.unwrap_or(&ServiceResolver::default())) {
@@ -128,8 +130,9 @@ fn near(facts: &Facts<'_>, own: &Own, service: &str, resolver: Option<&ServiceRe
     Ok(all)
 }
 
-/// Everything in another datacenter. Where servers reach each other through gateways only, nobody there can be asked before its gateways are
-/// known: then the datacenter itself has told of them.
+/// Builds the listener for a remote datacenter. With WAN federation through mesh gateways, that
+/// datacenter cannot be queried until its gateways are known, so they come from its federation
+/// state.
 fn far(facts: &Facts<'_>, own: &Own, datacenter: &str, is_federated: bool) -> Result<Parts, Missing> {
     let told = if is_federated { facts.federated_gateways(())?.get(datacenter) } else { None };
     let gateways = match told {
@@ -140,8 +143,9 @@ fn far(facts: &Facts<'_>, own: &Own, datacenter: &str, is_federated: bool) -> Re
     Ok(passing(format!("*.{datacenter}"), vec![sni], gateways))
 }
 
-/// A service of this cluster for the callers of a peer. They shake hands with its own proxy, which sees who they are, and so a gateway follows its
-/// chain for connections and not for requests: a router has no say.
+/// Builds the listener for a service exported to a peer. Callers perform the mTLS handshake with
+/// the service's own proxy, which sees their identity. The gateway therefore follows the chain only
+/// at L4, and routers do not apply.
 fn exported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
     let settings = UpstreamSettings::default();
     let chain = facts.chain(chain_of(service, "", &settings))?;
@@ -162,7 +166,7 @@ fn exported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str)
     Ok(Parts { listeners: vec![Listener { routes, ..listener }], clusters })
 }
 
-/// A service of a peer for callers here whose connections leave through this gateway.
+/// Builds the listener for an imported service, for local callers that leave through this gateway.
 fn imported(facts: &Facts<'_>, own: &Own, name: &str, service: &str, peer: &str) -> Result<Parts, Missing> {
     let found = peers::imported(facts, own, peer, service, "")?.target;
     match found.peer {

@@ -1,10 +1,11 @@
-//! Free settings of a registration: numbers may be written as text, and what makes no sense is passed over.
+//! Lenient access to the opaque `Config` map of a registration. Numbers may be strings, and invalid
+//! values are ignored.
 
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Free settings.
+/// A view of an opaque configuration map.
 #[derive(Clone, Copy)]
 pub struct Opaque<'a>(pub Option<&'a BTreeMap<String, Value>>);
 
@@ -13,22 +14,22 @@ impl<'a> Opaque<'a> {
         self.0?.get(name)
     }
 
-    /// Whether something is switched on.
+    /// Returns whether a key is `true` or `"true"`.
     pub fn flag(self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.as_bool() == Some(true) || value.as_str() == Some("true"))
     }
 
-    /// An object; empty when there is none.
+    /// Returns the fields of an object, or none if the key is missing.
     pub fn object(self, name: &str) -> impl Iterator<Item = (&'a String, &'a Value)> {
         self.get(name).and_then(Value::as_object).into_iter().flatten()
     }
 
-    /// A text; empty when there is none.
+    /// Returns a string, or an empty one if the key is missing.
     pub fn text(self, name: &str) -> &'a str {
         self.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// A number above 0.
+    /// Returns a positive number.
     pub fn number(self, name: &str) -> Option<u64> {
         let value = self.get(name)?;
         let number = match value {
@@ -38,7 +39,7 @@ impl<'a> Opaque<'a> {
         (number >= 1.0).then_some(number as u64)
     }
 
-    /// A time, written as a number of milliseconds.
+    /// Returns a duration given in milliseconds.
     pub fn millis(self, name: &str) -> Option<Duration> {
         self.number(name).map(Duration::from_millis)
     }

@@ -1,5 +1,6 @@
-//! Other clusters: whose callers are let in, and how services there are reached (`spec/mesh.md` 14, 16.7). What another cluster says of its
-//! services holds within its own trust domain: it can neither name a service of this cluster nor one of a third.
+//! Cluster peering: trust bundles for inbound callers, and targets for imported services
+//! (`spec/mesh.md` 14, 16.7). A peer's metadata is trusted only within its own trust domain, so it
+//! cannot claim a service of this cluster or of a third one.
 
 use crate::compute::{Own, Parts};
 use crate::facts::{Facts, InstancesOf, Missing};
@@ -19,10 +20,11 @@ use tribune_types::spiffe::{SpiffeId, peered_sni};
 use tribune_types::virtual_ip::TAGGED;
 use tribune_types::{CheckServiceNode, CheckStatus};
 
-/// All other clusters that proxies have to know; none for who may not know them.
+/// Returns the cluster peers, or an empty list if the query is unavailable, for example because the
+/// token may not read them.
 ///
 /// # Errors
-/// They are not known yet.
+/// Returns an error while the query is pending.
 pub fn known<'a>(facts: &Facts<'a>) -> Result<&'a [MeshPeer], Missing> {
     match facts.peers(()) {
         Err(Missing::Refused) => Ok(&[]),
@@ -30,8 +32,9 @@ pub fn known<'a>(facts: &Facts<'a>) -> Result<&'a [MeshPeer], Missing> {
     }
 }
 
-/// Who vouches for whom: the roots of this cluster, and those of others for their own domains. When several peers speak for one domain,
-/// a root counts that all of them name: nobody brings one of his own for the domain of another.
+/// Returns the trusted roots by trust domain: the local roots, and each peer's roots for its own
+/// domain. If several peers claim the same domain, only the roots that all of them list are
+/// trusted, so that one peer cannot inject a root for another's domain.
 pub fn trusted(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String, Vec<String>> {
     let mut domains: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for peer in peers {
@@ -43,11 +46,11 @@ pub fn trusted(own: (&str, Vec<String>), peers: &[MeshPeer]) -> BTreeMap<String,
     domains
 }
 
-/// Who the proxy is for those who call it: as towards others, but certificates of other clusters are good where those may call the service.
-/// None where there are no other clusters.
+/// Returns the identity for the inbound listener, which trusts only the peers that may call the
+/// service. Returns `None` if there are no peers.
 ///
 /// # Errors
-/// They are not known yet.
+/// Returns an error while the peers are not known.
 pub fn inbound(facts: &Facts<'_>, own: &Own, identity: &Identity) -> Result<Option<Arc<Identity>>, Missing> {
     let peers = known(facts)?;
     if peers.is_empty() {
@@ -60,7 +63,7 @@ pub fn inbound(facts: &Facts<'_>, own: &Own, identity: &Identity) -> Result<Opti
     Ok(Some(Arc::new(identity)))
 }
 
-/// What another cluster says of how a service is reached.
+/// The peering metadata of an imported instance.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Meta {
@@ -71,13 +74,13 @@ struct Meta {
     protocol: String,
 }
 
-/// A service of another cluster.
+/// A service imported from a peer.
 pub struct Imported {
-    /// How it is reached: through gateways.
+    /// Target whose endpoints are mesh gateways.
     pub target: Target,
-    /// What it speaks.
+    /// Protocol of the service.
     pub protocol: Protocol,
-    /// Its virtual addresses here.
+    /// Its virtual IPs in this cluster.
     pub addresses: Vec<IpAddr>,
 }
 
@@ -89,13 +92,13 @@ fn meta(row: &CheckServiceNode) -> Meta {
     row.service.connect.peer_meta.as_deref().and_then(|meta| Meta::deserialize(meta).ok()).unwrap_or_default()
 }
 
-/// A service of another cluster, dialled through the gateways there, or through those here with the mode `local`. Nobody is there when the other
-/// cluster is gone, or does not say who it is.
+/// Resolves an imported service. It is dialed through the peer's gateways or, in `local` mode,
+/// through the local ones. It has no endpoints if the peer is gone or provides no valid identity.
 ///
 /// # Errors
-/// What the other cluster says is not known yet.
+/// Returns an error while the peer's data is not known.
 pub fn imported(facts: &Facts<'_>, own: &Own, peer: &str, service: &str, mode: &str) -> Result<Imported, Missing> {
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let (peers, rows) = (known(facts), facts.instances(instances_of(peer, service)));
     let behind = facts.members(instances_of(peer, service));
     let near = (mode == "local").then(|| gateways(facts, own, &own.datacenter));
@@ -113,7 +116,7 @@ pub fn imported(facts: &Facts<'_>, own: &Own, peer: &str, service: &str, mode: &
             Some(near) => near?,
             None => rows.iter().filter_map(|row| endpoint(row, true, false)).collect(),
         };
-        // a gateway is no better than what is behind it
+        // Mark the gateways unhealthy if all instances behind them are critical.
         let behind = behind.map_or(&[][..], Vec::as_slice);
         let status =
             |row: &CheckServiceNode| row.checks.iter().map(|check| check.known_status().unwrap_or_default()).max();
@@ -135,7 +138,7 @@ pub fn imported(facts: &Facts<'_>, own: &Own, peer: &str, service: &str, mode: &
 }
 
 impl Imported {
-    /// The listener of this name for callers here.
+    /// Builds the outbound listener and cluster for the imported service.
     pub fn listener(self, name: String, bind: Bind, settings: &UpstreamSettings) -> Parts {
         let cluster = name.trim_end_matches("/virtual").to_owned();
         let split = Split { cluster: cluster.clone(), weight: 1, ..Split::default() };

@@ -1,5 +1,6 @@
-//! Transparent proxies: the application dials virtual addresses, the system redirects it here, and each connection goes to the service that
-//! has the address (`spec/mesh.md` 15.3).
+//! Transparent proxy: the application dials virtual IPs, the kernel redirects the connections to
+//! the outbound listener, and each one is routed to the service that owns the IP (`spec/mesh.md`
+//! 15.3).
 
 use crate::compute::{Own, Parts};
 use crate::facts::Facts;
@@ -18,13 +19,13 @@ use tribune_mesh::proxy_state::*;
 use tribune_types::NodeService;
 use tribune_types::service::{TRANSPARENT, Upstream};
 
-/// The port to which connections are redirected where nothing is said about it.
+/// Default port of the outbound listener.
 pub const OUTBOUND_PORT: u16 = 15001;
 
-/// Most services that are reached by their virtual addresses.
+/// Maximum number of upstreams reachable by virtual IP.
 const MOST: usize = 1000;
 
-/// Where redirected connections arrive; none unless the proxy is transparent.
+/// Returns the outbound listener, or `None` unless the proxy is in transparent mode.
 pub fn outbound(facts: &Facts<'_>, proxy: &NodeService) -> Option<Outbound> {
     if proxy.proxy.mode != TRANSPARENT {
         return None;
@@ -36,7 +37,7 @@ pub fn outbound(facts: &Facts<'_>, proxy: &NodeService) -> Option<Outbound> {
     Some(Outbound { bind, elsewhere: !only_mesh })
 }
 
-/// The services that the application may call, as far as that is said of all its calls.
+/// Returns the services that intentions allow the application to call.
 pub fn callable(facts: &Facts<'_>, own: &Own) -> Vec<String> {
     let Ok(intentions) = facts.intentions_of(own.service.clone()) else { return Vec::new() };
     let allows = |intention: &Intention| intention.action == "allow" || !intention.permissions.is_empty();
@@ -46,7 +47,8 @@ pub fn callable(facts: &Facts<'_>, own: &Own) -> Vec<String> {
     };
     let mut names: BTreeSet<&str> = intentions.iter().map(|intention| intention.destination_name.as_str()).collect();
     names.remove(WILDCARD);
-    // a name that none can have stands for all that have no intention of their own
+    // The empty name matches only wildcard intentions, so it represents all services without their
+    // own.
     let others = deciding("").unwrap_or_else(|| facts.open_by_default(own.service.clone()).is_ok_and(|open| *open));
     if others && let Ok(services) = facts.services(String::new()) {
         names.extend(services.iter().map(String::as_str));
@@ -55,7 +57,8 @@ pub fn callable(facts: &Facts<'_>, own: &Own) -> Vec<String> {
     names.into_iter().take(MOST).map(str::to_owned).collect()
 }
 
-/// The services that other clusters let this one use, by peer and name. Whether the application may call them is decided there.
+/// Returns the peer and name of every imported service. The exporting cluster enforces the
+/// intentions.
 pub fn abroad(facts: &Facts<'_>) -> Vec<(String, String)> {
     let mut found = Vec::new();
     for peer in known(facts).unwrap_or_default() {
@@ -66,10 +69,11 @@ pub fn abroad(facts: &Facts<'_>) -> Vec<(String, String)> {
     found
 }
 
-/// The listener for the virtual address of a service of another cluster; there is none when it has none.
+/// Builds the listener for the virtual IP of an imported service. The result is empty if it has no
+/// virtual IP.
 ///
 /// # Errors
-/// It is not known where it leads.
+/// Returns an error if its endpoints are not known.
 pub fn listener_abroad(
     facts: &Facts<'_>,
     own: &Own,
@@ -85,7 +89,7 @@ pub fn listener_abroad(
     Ok(found.listener(name, Bind::Redirected(addresses), &settings))
 }
 
-/// What is said of a service that is used, by its name or for all.
+/// Returns the settings of an upstream, falling back to those of the wildcard upstream.
 fn settings_for(proxy: &NodeService, service: &str, peer: &str) -> UpstreamSettings {
     let upstreams = &proxy.proxy.upstreams;
     let is_there = |upstream: &Upstream| upstream.datacenter.is_empty() && upstream.destination_peer == peer;
@@ -93,10 +97,10 @@ fn settings_for(proxy: &NodeService, service: &str, peer: &str) -> UpstreamSetti
     named(service).or_else(|| named(WILDCARD)).map(settings).unwrap_or_default()
 }
 
-/// The listener for the virtual addresses of a service; there is none when it has none.
+/// Builds the listener for the virtual IPs of a service. The result is empty if it has none.
 ///
 /// # Errors
-/// It is not known where it leads.
+/// Returns an error if its discovery chain or instances are not known.
 pub fn listener(facts: &Facts<'_>, own: &Own, proxy: &NodeService, service: &str) -> Result<Parts, Missing> {
     let settings = settings_for(proxy, service, "");
     let chain = facts.chain(chain_of(service, "", &settings))?;

@@ -84,7 +84,7 @@ pub struct Restricted {
     pub state: ProxyState,
     /// Why the proxy rejects all traffic, if it does.
     pub fatal: Option<Violation>,
-    /// Upstream sockets, certificates and key sets that were left out.
+    /// Upstream sockets, certificates and key sets that were removed.
     pub skipped: BTreeSet<Violation>,
 }
 
@@ -186,7 +186,7 @@ impl PathFilter<'_> {
         }
         for target in Arc::make_mut(cluster).targets.iter_mut().map(Arc::make_mut) {
             if !self.allows_tls(target) {
-                // without its TLS settings the target must not be dialed at all
+                // Without its TLS settings the target must not be dialed at all.
                 (target.tls, target.endpoints) = (None, Vec::new());
             }
             target.endpoints.retain(|endpoint| self.allows_endpoint(endpoint));

@@ -1,4 +1,4 @@
-//! Discovery chains as routes and clusters (`spec/mesh.md` 10, 13.4).
+//! Translates discovery chains into routes and clusters (`spec/mesh.md` 10, 13.4).
 
 use crate::compute::Own;
 use crate::facts::{Facts, InstancesOf, Missing};
@@ -20,17 +20,17 @@ use tribune_mesh::shape::Shaped;
 use tribune_types::service::TERMINATING_GATEWAY;
 use tribune_types::{CheckServiceNode, CheckStatus, GoDuration, wan};
 
-/// A chain on its way to what a proxy is told.
+/// Builds the routes and clusters of one upstream from its discovery chain.
 pub struct Way<'a> {
-    /// What is known.
+    /// Query results.
     pub facts: &'a Facts<'a>,
-    /// Who the proxy is.
+    /// The proxy's own identity.
     pub own: &'a Own,
-    /// Name of the upstream; its clusters begin with it.
+    /// Name of the upstream, which prefixes its cluster names.
     pub name: &'a str,
-    /// The chain.
+    /// Discovery chain of the upstream.
     pub chain: &'a Chain,
-    /// What the user of the service says of it.
+    /// Settings of the upstream.
     pub settings: &'a UpstreamSettings,
 }
 
@@ -38,18 +38,19 @@ pub struct Way<'a> {
 pub type Clusters = BTreeMap<String, Arc<Cluster>>;
 
 impl Way<'_> {
-    /// The routes of the chain, and the clusters to which they lead.
+    /// Builds the chain's routes and their clusters.
     ///
     /// # Errors
-    /// Instances of a service are not known yet. Those that only stand in for others may be missing.
+    /// Returns an error if the instances of a primary target are not known yet. Those of failover
+    /// targets may be missing.
     pub fn walk(&self) -> Result<(Vec<Route>, Clusters), Missing> {
         self.build(self.router())
     }
 
-    /// Like [`Way::walk`], but only for the last route, which takes the requests that no route of a router matches.
+    /// Builds only the chain's last route, which takes the requests that no other route matches.
     ///
     /// # Errors
-    /// Instances of a service are not known yet.
+    /// Returns an error if the instances of a primary target are not known yet.
     pub fn default_route(&self) -> Result<(Route, Clusters), Missing> {
         let (mut routes, clusters) = self.build(self.router().map(|all| &all[all.len().saturating_sub(1)..]))?;
         Ok((routes.pop().unwrap_or_default(), clusters))
@@ -69,7 +70,8 @@ impl Way<'_> {
             self.facts.routes.borrow_mut().rejected.insert(service.clone());
             return Ok((vec![Route::default()], clusters));
         };
-        // charged even if instances are missing, because the upstream then keeps its previous routes
+        // Charge even if instances are missing, because the upstream then keeps its previous
+        // routes.
         self.facts.routes.borrow_mut().charge(service, bytes);
         let routes = match router {
             Some(routes) => routes.iter().map(|route| self.route(route, &mut clusters)).collect::<Result<_, _>>()?,
@@ -107,7 +109,7 @@ impl Way<'_> {
         size_of::<Cluster>() + node.load_balancer.heap_bytes() + targets
     }
 
-    /// A route for all requests, to what the node with this key comes to.
+    /// Builds a catch-all route to the splitter or resolver node with this key.
     fn led_to(&self, key: &str, clusters: &mut Clusters) -> Result<Route, Missing> {
         let Some(node) = self.chain.nodes.get(key) else { return Ok(Route::default()) };
         let mut timeout = None;
@@ -151,7 +153,7 @@ impl Way<'_> {
         })
     }
 
-    /// Name of the cluster for a resolver, which is among the clusters then.
+    /// Adds the cluster for a resolver node and returns its name.
     fn cluster(&self, node: &Node, clusters: &mut Clusters) -> Result<String, Missing> {
         let Some(resolved) = &node.resolver else { return Ok(String::new()) };
         let name = match self.chain.targets.get(&resolved.target) {
@@ -182,7 +184,8 @@ impl Way<'_> {
         Ok(name)
     }
 
-    /// `db` for what the upstream itself is, else with what is special behind it: `db/v2.db`, `db/db.dc2`.
+    /// Returns the cluster name: `db` for the upstream itself, or with a suffix for another target,
+    /// such as `db/v2.db` or `db/db.dc2`.
     fn name_of(&self, target: &chain::Target) -> String {
         let is_near = target.datacenter == self.chain.datacenter && target.peer.is_empty();
         if is_near && target.service == self.chain.service_name && target.service_subset.is_empty() {
@@ -207,7 +210,7 @@ impl Way<'_> {
         let is_far = !datacenter.is_empty();
         let (service, filter) = (target.service.clone(), target.subset.filter.clone());
         let asked = InstancesOf { service, datacenter, filter, ..InstancesOf::default() };
-        // both are asked before any is missed: the answers come together
+        // Request both inputs before returning early, so that their queries run concurrently.
         let gateways = match target.mesh_gateway.mode.as_str() {
             "local" if is_far => Some(gateways(self.facts, self.own, &self.own.datacenter)),
             "remote" if is_far => Some(gateways(self.facts, self.own, &target.datacenter)),
@@ -217,7 +220,7 @@ impl Way<'_> {
         let function = self.function(target, instances)?;
         let mut found = Target { function, ..self.of_instances(target, instances) };
         if let Some(gateways) = gateways {
-            // a gateway is no better than what is behind it
+            // A gateway counts as healthy only if an instance behind it is.
             let is_there = found.endpoints.iter().any(|endpoint| endpoint.healthy);
             let through = |gateway: Endpoint| Endpoint { healthy: gateway.healthy && is_there, ..gateway };
             found.endpoints = gateways?.into_iter().map(through).collect();
@@ -225,14 +228,15 @@ impl Way<'_> {
         Ok(found)
     }
 
-    /// The function that is called in the place of a service. Only one that nobody serves is asked for, unless it is the upstream itself.
+    /// Returns the Lambda function that replaces a target. For a target other than the upstream
+    /// itself, its defaults are queried only if it has no instances.
     fn function(
         &self,
         target: &chain::Target,
         instances: &[CheckServiceNode],
     ) -> Result<Option<Arc<Function>>, Missing> {
         let found = match instances {
-            // a gateway out of the mesh calls functions itself
+            // A terminating gateway invokes the function itself.
             instances if instances.iter().any(|row| row.service.kind == TERMINATING_GATEWAY) => None,
             _ if target.service == self.chain.service_name => function(&self.chain.envoy_extensions),
             [] => function(&self.facts.service_defaults(target.service.clone())?.envoy_extensions),
@@ -254,15 +258,15 @@ impl Way<'_> {
     }
 }
 
-/// Time for a connection where nothing is said about it.
+/// Default timeout for connecting to an upstream.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A time that is set.
+/// Converts a duration, treating zero and negative values as unset.
 pub fn time(time: GoDuration) -> Option<Duration> {
     (time.0 > 0).then(|| time.to_std())
 }
 
-/// A host and port as they are dialled; none without a port.
+/// Builds an address from a host and port. Returns `None` if the port is invalid or 0.
 pub fn address(host: &str, port: i64) -> Option<Address> {
     let port = u16::try_from(port).ok().filter(|port| *port > 0)?;
     Some(match host.parse::<IpAddr>() {
@@ -271,7 +275,8 @@ pub fn address(host: &str, port: i64) -> Option<Address> {
     })
 }
 
-/// An instance; `is_far` is one of another datacenter, which is reached at the addresses for those.
+/// Builds the endpoint for an instance. `is_remote` selects the WAN address, for instances in
+/// another datacenter.
 pub fn endpoint(row: &CheckServiceNode, is_far: bool, only_passing: bool) -> Option<Endpoint> {
     let service = &row.service;
     let address = if service.socket_path.is_empty() {
@@ -313,7 +318,7 @@ fn request(http: &HttpMatch) -> RequestMatch {
     }
 }
 
-/// Changes of headers as entries write them.
+/// Converts the header modifiers of a config entry.
 pub fn changes(request: Option<&HeaderModifiers>, response: Option<&HeaderModifiers>) -> Headers {
     let pairs = |pairs: &Meta| pairs.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
     let of = |given: Option<&HeaderModifiers>| {
@@ -326,7 +331,8 @@ pub fn changes(request: Option<&HeaderModifiers>, response: Option<&HeaderModifi
     Headers { request: of(request), response: of(response) }
 }
 
-/// Reasons to send a request again, by the names of service-router entries. `envoy-ratelimited` is an answer that nobody gives here.
+/// Retry conditions by their names in `service-router` entries. `envoy-ratelimited` is omitted
+/// because that response never occurs here.
 const REASONS: [(&str, RetryOn); 11] = [
     ("5xx", RetryOn::ServerError),
     ("gateway-error", RetryOn::GatewayError),
@@ -341,7 +347,7 @@ const REASONS: [(&str, RetryOn); 11] = [
     ("unavailable", RetryOn::Grpc(14)),
 ];
 
-/// When a request is sent again, as routers write it.
+/// Converts the retry settings of a route destination.
 pub fn retry(to: &RouteDestination) -> Retry {
     let named = REASONS.iter().filter(|(name, _)| to.retry_on.iter().any(|wanted| wanted == name));
     let mut on: Vec<RetryOn> = named.map(|(_, reason)| *reason).collect();
@@ -350,12 +356,12 @@ pub fn retry(to: &RouteDestination) -> Retry {
     }
     let statuses: Vec<u16> = to.retry_on_status_codes.iter().filter_map(|code| u16::try_from(*code).ok()).collect();
     let is_wanted = !on.is_empty() || !statuses.is_empty();
-    // who says when and not how often gets one more attempt
+    // Conditions without a retry count imply one retry.
     let attempts = if is_wanted { to.num_retries.max(1) } else { to.num_retries };
     Retry { attempts, on, statuses }
 }
 
-/// How an instance is chosen, as resolvers write it.
+/// Converts the load balancer of a resolver.
 pub fn balance(balancer: Option<&LoadBalancer>) -> Balance {
     let Some(balancer) = balancer else { return Balance::default() };
     match balancer.policy.as_str() {
@@ -381,7 +387,7 @@ fn hash_on(policy: &HashPolicy) -> Option<HashOn> {
     Some(HashOn { part, terminal: policy.terminal })
 }
 
-/// How much may go to a service, as its user writes it.
+/// Converts the circuit breaker limits of an upstream.
 pub fn limits(limits: Option<&UpstreamLimits>) -> Limits {
     let Some(limits) = limits else { return Limits::default() };
     let most = |limit: Option<i64>| limit.and_then(|limit| usize::try_from(limit).ok());
@@ -392,7 +398,7 @@ pub fn limits(limits: Option<&UpstreamLimits>) -> Limits {
     }
 }
 
-/// When instances are left out, as the user of a service writes it.
+/// Converts the passive health check of an upstream into outlier detection settings.
 pub fn ejection(check: Option<&PassiveHealthCheck>) -> Ejection {
     let usual = Ejection::default();
     let Some(check) = check else { return usual };

@@ -1,4 +1,4 @@
-//! Intentions as the rules of a listener (`spec/mesh.md` 8.2, 13.3).
+//! Translates intentions into the RBAC rules of a listener (`spec/mesh.md` 8.2, 13.3).
 
 use crate::facts::{Facts, Missing};
 use std::collections::BTreeSet;
@@ -11,13 +11,13 @@ use tribune_mesh::proxy_state::{self as model, Action, FieldMatch, PathMatch, Re
 use tribune_mesh::proxy_state::{TokenRules, ValueMatch, Verdict};
 use tribune_types::mesh::MeshPeer;
 
-/// The word of an action; any other than `allow` refuses.
+/// Parses an action. Anything other than `allow` denies.
 fn action(word: &str) -> Action {
     if word == "allow" { Action::Allow } else { Action::Deny }
 }
 
-/// The rules that intentions come to, which stand in their order. Callers are told apart by their trust domains: the own one, and those of
-/// `peers`. Nobody comes from a peer that is not there.
+/// Builds RBAC rules from intentions in precedence order. Sources are distinguished by trust
+/// domain: the local one, or that of a peer. Intentions for unknown peers are skipped.
 pub fn rules(
     intentions: &[Intention],
     providers: &[Arc<JwtProvider>],
@@ -41,20 +41,21 @@ pub fn rules(
     Rules { rules: intentions.iter().filter_map(rule).collect(), default }
 }
 
-/// Names of those whose tokens an intention asks for.
+/// Returns the names of the JWT providers that an intention refers to.
 fn asked_for(intention: &Intention) -> impl Iterator<Item = &str> {
     let single = intention.permissions.iter().filter_map(|permission| permission.jwt.as_ref());
     let wanted = intention.jwt.iter().chain(single);
     wanted.flat_map(|wanted| &wanted.providers).map(|provider| provider.name.as_str())
 }
 
-/// Those whose tokens intentions ask for. Nobody has a good token of one that cannot be read.
+/// Returns the JWT providers that intentions refer to. Unavailable ones are omitted, so none of
+/// their tokens is valid.
 ///
 /// # Errors
-/// They are not known yet.
+/// Returns an error while a provider's query is pending.
 pub fn providers(facts: &Facts<'_>, intentions: &[Intention]) -> Result<Vec<Arc<JwtProvider>>, Missing> {
     let names: BTreeSet<&str> = intentions.iter().flat_map(asked_for).collect();
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let found: Vec<_> = names.into_iter().map(|name| facts.jwt_provider(name.to_owned())).collect();
     let found = found.into_iter().filter(|provider| *provider != Err(Missing::Refused));
     found.map(|provider| provider.map(|provider| Arc::new(provider.clone()))).collect()
@@ -85,7 +86,7 @@ fn permission(permission: &Permission) -> model::Permission {
     }
 }
 
-/// The only path that is given.
+/// Builds a path condition from whichever argument is set.
 pub fn path(exact: &str, prefix: &str, regex: &str) -> PathMatch {
     match (exact, prefix, regex) {
         ("", "", "") => PathMatch::Any,
@@ -95,10 +96,10 @@ pub fn path(exact: &str, prefix: &str, regex: &str) -> PathMatch {
     }
 }
 
-/// Makes a demand of a text.
+/// A constructor of a value condition.
 type Form = fn(String) -> ValueMatch;
 
-/// The only demand on a value that is given: exact, prefix, suffix, contains, regex.
+/// Builds a value condition from whichever of exact, prefix, suffix, contains and regex is set.
 pub fn value([exact, prefix, suffix, contains, regex]: [&str; 5]) -> ValueMatch {
     let forms: [(&str, Form); 5] = [
         (exact, ValueMatch::Exact),

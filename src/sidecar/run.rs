@@ -1,4 +1,4 @@
-//! A proxy that follows what its service needs.
+//! Runs the built-in proxy with a configuration that is kept up to date.
 
 use crate::facts::{Answer, Question};
 use crate::follow::{Follower, Source};
@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tribune_mesh::proxy_state::ProxyState;
 use tribune_proxy::{Proxy, Status};
 
-/// A running proxy beside a service. It ends at once when it is dropped; see [`Sidecar::stop`].
+/// A running built-in proxy. Dropping it closes connections immediately; [`Sidecar::stop`] drains
+/// them.
 pub struct Sidecar {
     follower: Follower,
     proxy: Proxy,
@@ -20,7 +21,7 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// Starts the proxy with this id. What is `known` is not asked for.
+    /// Starts the proxy with this ID. Results in `known` are used as given and never queried.
     pub fn start(source: Arc<dyn Source>, id: &str, known: Vec<(Question, Answer)>) -> Sidecar {
         Sidecar::of(Follower::start(source, id, known), id, None)
     }
@@ -39,23 +40,23 @@ impl Sidecar {
         Sidecar { follower, proxy, state, violation }
     }
 
-    /// Returns why the proxy rejects all traffic, while it does.
+    /// Returns the reason why the proxy rejects all traffic, while it does.
     pub fn violation(&self) -> watch::Receiver<Option<Violation>> {
         self.violation.clone()
     }
 
-    /// How far it is.
+    /// Returns a receiver for the proxy's status.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.proxy.status()
     }
 
-    /// Waits until it listens for the mesh; false when it ends before.
+    /// Waits until the public listener is bound. Returns `false` if the proxy stops first.
     pub fn listens(&self) -> impl Future<Output = bool> + Send + use<> {
         let mut status = self.status();
         async move { status.wait_for(|status| status.listening.contains_key(PUBLIC)).await.is_ok() }
     }
 
-    /// Waits until it ends by itself, which is a failure.
+    /// Waits until the proxy stops unexpectedly.
     pub async fn ended(&self) {
         let (mut status, mut state) = (self.status(), self.state.clone());
         tokio::select! {
@@ -64,7 +65,7 @@ impl Sidecar {
         }
     }
 
-    /// Takes no more connections and gives those that are there some time to finish.
+    /// Stops accepting connections and drains open ones for up to `grace`.
     pub async fn stop(self, grace: Duration) {
         drop(self.follower);
         self.proxy.stop(grace).await;
@@ -96,7 +97,8 @@ async fn apply_restrictions(
             changed = revocation.changed() => if changed.is_err() { return },
             () = policy_changed => {}
         }
-        // read before the state, so that the old intentions are not used again after a revocation
+        // Read this before the state, so that the old intentions are not used again after a
+        // revocation.
         let revoked = revocation.borrow_and_update().clone().map(Violation::Revoked);
         let (full, kind) = (states.borrow_and_update().clone(), kind.borrow().clone());
         let policy = paths.as_mut().map(|paths| paths.borrow_and_update().clone());

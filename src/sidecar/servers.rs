@@ -1,5 +1,5 @@
-//! Servers behind a mesh gateway that exposes them (`spec/mesh.md` 14): those of this datacenter each by its name, those of others through
-//! the gateways there.
+//! Routes to servers for WAN federation through mesh gateways (`spec/mesh.md` 14). Local servers
+//! are selected by SNI, and remote ones are reached through their datacenter's gateways.
 
 use crate::compute::{Own, Parts};
 use crate::facts::{Facts, InstancesOf, Missing};
@@ -9,26 +9,26 @@ use tribune_mesh::proxy_state::Endpoint;
 use tribune_types::federation::exposes_servers;
 use tribune_types::service::CONSUL_SERVICE;
 
-/// What the names of all these ways begin with.
+/// Prefix of the names of these listeners and clusters.
 pub const NAME: &str = "servers~";
 
-/// The domain of an agent that does not tell it.
+/// DNS domain to use if the agent does not report one.
 const DOMAIN: &str = "consul";
 
-/// The servers of this datacenter.
+/// Returns the query key for the local servers.
 fn near() -> InstancesOf {
     InstancesOf { service: CONSUL_SERVICE.to_owned(), ..InstancesOf::default() }
 }
 
-/// Asks for all that is needed.
+/// Requests all inputs, so that their queries start.
 pub fn ask(facts: &Facts<'_>) {
     let _ = (facts.domain(()), facts.members(near()), facts.federated_gateways(()));
 }
 
-/// The ways to the servers of all datacenters.
+/// Builds the listeners and clusters for the servers of all datacenters.
 ///
 /// # Errors
-/// They are not known.
+/// Returns an error if the servers or the federation states are not known.
 pub fn behind(facts: &Facts<'_>, own: &Own) -> Result<Parts, Missing> {
     let domain = match facts.domain(()) {
         Err(Missing::Refused) => DOMAIN,
@@ -47,7 +47,7 @@ pub fn behind(facts: &Facts<'_>, own: &Own) -> Result<Parts, Missing> {
     let here = name_in(&own.datacenter);
     for server in servers {
         let node = &server.node.node;
-        // who asks for this one has no use for another
+        // A client that names one server cannot use another, so ignore its health.
         let place = endpoint(server, false, false).map(|place| Endpoint { healthy: true, ..place });
         add(
             &format!("{}/{node}", own.datacenter),

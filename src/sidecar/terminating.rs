@@ -1,4 +1,5 @@
-//! Terminating gateways: services outside of the mesh join it, each with an identity and the intentions of its own (`spec/mesh.md` 2.8, 14).
+//! Proxy configuration for terminating gateways, which represent external services in the mesh,
+//! each with its own identity and intentions (`spec/mesh.md` 2.8, 14).
 
 use crate::compute::{Parts, State, complete, identity};
 use crate::facts::{Facts, InstancesOf, Missing};
@@ -16,17 +17,17 @@ use tribune_types::mesh::GatewayService;
 use tribune_types::name::is_same;
 use tribune_types::spiffe::peered_sni;
 
-/// Time for a connection where nothing is said about it.
+/// Default timeout for connecting to an external service.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a terminating gateway is to do.
+/// Computes the configuration of a terminating gateway.
 pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) -> Option<ProxyState> {
     let (complete, rows) = (complete(facts, gateway), facts.gateway_services(gateway.service.clone()));
     let (complete, rows) = (complete.ok()?, rows.ok()?);
     let mut state = State::new(before);
     for row in rows.iter().take(MOST) {
         let parts = behind(facts, row);
-        // the previous listeners must not outlive the permission to read their intentions
+        // The previous listeners must not outlive the permission to read their intentions.
         if !matches!(facts.intentions(row.service.name.clone()), Err(Missing::Refused)) {
             state.add(&row.service.name, parts);
         }
@@ -35,7 +36,7 @@ pub fn compute(facts: &Facts<'_>, gateway: &NodeService, before: &ProxyState) ->
     Some(state.told(None, &complete))
 }
 
-/// What a path on the machine of the gateway leads to.
+/// Refers to a PEM file on the gateway's host.
 fn file(path: &str) -> Pem {
     Pem::File(PathBuf::from(path))
 }
@@ -50,10 +51,10 @@ fn tls(row: &GatewayService) -> Option<Arc<ClientTls>> {
     (!row.ca_file.is_empty()).then(|| Arc::new(tls()))
 }
 
-/// The listeners that stand for a service in the mesh, and the service itself.
+/// Builds the listeners and clusters for one linked service.
 fn behind(facts: &Facts<'_>, row: &GatewayService) -> Result<Parts, Missing> {
     let name = &row.service.name;
-    // all are asked before any is missed: the answers come together
+    // Request all inputs before returning early, so that their queries run concurrently.
     let identity = identity(facts, name, facts.leaf(name.clone()));
     let (intentions, open) = (facts.intentions(name.clone()), facts.open_by_default(name.clone()));
     let (defaults, proxies) = (facts.service_defaults(name.clone()), facts.proxy_defaults(()));
@@ -91,7 +92,7 @@ fn behind(facts: &Facts<'_>, row: &GatewayService) -> Result<Parts, Missing> {
             timeout: time(resolver.request_timeout),
             ..Route::default()
         };
-        // a mesh gateway passes on callers of other clusters with the name for which they ask there
+        // A mesh gateway forwards callers from peers with their original peered SNI.
         let may_call =
             peers.iter().filter(|peer| part == *name && peer.exported.iter().any(|other| is_same(other, name)));
         let names = may_call.map(|peer| peered_sni(name, &peer.name, &own.trust_domain).to_lowercase());

@@ -1,4 +1,4 @@
-//! Services that the application uses: a listener beside it for each, and where that leads.
+//! Explicit upstreams: a local listener for each, with its routes and clusters.
 
 use crate::compute::{Own, Parts};
 use crate::facts::{ChainOf, Facts, Missing, QueryOf};
@@ -15,24 +15,24 @@ use tribune_types::NodeService;
 use tribune_types::prepared_query::PreparedQueryExecuteResponse;
 use tribune_types::service::Upstream;
 
-/// Upstreams that are prepared queries and no services.
+/// The destination type of prepared query upstreams.
 const QUERY: &str = "prepared_query";
 
-/// Time for a connection to what a query finds.
+/// Default timeout for connecting to an instance found by a prepared query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether it has a listener of its own.
+/// Returns whether the upstream has a local port or socket.
 pub fn has_place(upstream: &Upstream) -> bool {
     upstream.local_bind_port > 0 || !upstream.local_bind_socket_path.is_empty()
 }
 
-/// Its name in logs and metrics: `db`, `db?dc=dc2`, `prepared_query:db`.
+/// Returns the upstream's name in logs and metrics: `db`, `db?dc=dc2`, `prepared_query:db`.
 pub fn name(upstream: &Upstream) -> String {
     let kind = if upstream.destination_type == QUERY { "prepared_query:" } else { "" };
     format!("{kind}{}", named(&upstream.destination_name, &upstream.datacenter, &upstream.destination_peer))
 }
 
-/// The name of a service somewhere.
+/// Returns the name of a service qualified by its datacenter or peer.
 pub fn named(service: &str, datacenter: &str, peer: &str) -> String {
     match (datacenter, peer) {
         ("", "") => service.to_owned(),
@@ -41,13 +41,13 @@ pub fn named(service: &str, datacenter: &str, peer: &str) -> String {
     }
 }
 
-/// What its user says of it. What cannot be read says nothing.
+/// Parses the upstream's settings. An invalid configuration is ignored.
 pub fn settings(upstream: &Upstream) -> UpstreamSettings {
     let given = upstream.config.as_ref().map(UpstreamSettings::read).and_then(Result::ok);
     UpstreamSettings { mesh_gateway: upstream.mesh_gateway.clone(), ..given.unwrap_or_default() }
 }
 
-/// The question about the chain of a service that is used like this.
+/// Returns the query key for the discovery chain of an upstream with these settings.
 pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) -> ChainOf {
     ChainOf {
         service: service.to_owned(),
@@ -58,10 +58,10 @@ pub fn chain_of(service: &str, datacenter: &str, settings: &UpstreamSettings) ->
     }
 }
 
-/// The listener beside the application, and where it leads.
+/// Builds the local listener of an upstream, with its routes and clusters.
 ///
 /// # Errors
-/// It is not known where.
+/// Returns an error if its destination is not known.
 pub fn listener(facts: &Facts<'_>, own: &Own, proxy: &NodeService, upstream: &Upstream) -> Result<Parts, Missing> {
     let (name, settings) = (name(upstream), settings(upstream));
     let asked = QueryOf { name: upstream.destination_name.clone(), datacenter: upstream.datacenter.clone() };
@@ -95,7 +95,8 @@ pub fn listener(facts: &Facts<'_>, own: &Own, proxy: &NodeService, upstream: &Up
     Ok(Parts { listeners: vec![listener], clusters })
 }
 
-/// What holds for a service of another cluster: no chain completes what its user says, but the registration of the proxy does.
+/// Completes the settings of an imported upstream. It has no discovery chain, so the mesh gateway
+/// mode defaults to that of the proxy's registration.
 pub fn abroad(proxy: &NodeService, mut settings: UpstreamSettings) -> UpstreamSettings {
     if settings.mesh_gateway.mode.is_empty() {
         settings.mesh_gateway.clone_from(&proxy.proxy.mesh_gateway);
@@ -103,7 +104,7 @@ pub fn abroad(proxy: &NodeService, mut settings: UpstreamSettings) -> UpstreamSe
     settings
 }
 
-/// Mode of a socket for the application, unless it has another one.
+/// Default file mode of an upstream's Unix socket.
 const SOCKET_MODE: u32 = 0o600;
 
 fn bind(upstream: &Upstream) -> Bind {
@@ -115,7 +116,8 @@ fn bind(upstream: &Upstream) -> Bind {
     Bind::Tcp((address, u16::try_from(upstream.local_bind_port).unwrap_or(0)).into())
 }
 
-/// The instances of this cluster that a prepared query finds, whatever service they are of.
+/// Builds the route and cluster for the results of a prepared query in this cluster. They may
+/// belong to several services.
 fn found(
     found: &PreparedQueryExecuteResponse,
     own: &Own,

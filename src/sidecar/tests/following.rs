@@ -1,4 +1,4 @@
-//! A follower, and a source that answers as it is told.
+//! Tests for the follower, with a scripted data source.
 
 use super::{World, world};
 use crate::facts::{Answer, Question};
@@ -13,10 +13,10 @@ use tribune_mesh::proxy_state::{Accept, Action, ProxyState, Verdict};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Answers from a world that changes, or not at all.
+/// A source that serves a changing world, or fails while there is none.
 struct Played {
     worlds: watch::Receiver<(u64, Option<World>)>,
-    /// Questions that had no answer.
+    /// Number of failed queries.
     refused: watch::Sender<usize>,
 }
 
@@ -32,7 +32,7 @@ impl Source for Played {
                 .clone();
             let Some(world) = world else {
                 self.refused.send_modify(|count| *count += 1);
-                return Err(QueryError::Failed("the agent is away".to_owned()));
+                return Err(QueryError::Failed("the agent is unreachable".to_owned()));
             };
             match world.answer(question) {
                 Some(answer) => Ok((answer, index.to_string())),
@@ -63,7 +63,7 @@ impl Stage {
     async fn until(&self, what: &str, holds: impl FnMut(&Arc<ProxyState>) -> bool) -> Arc<ProxyState> {
         let mut state = self.follower.state();
         let found = timeout(PATIENCE, state.wait_for(holds)).await;
-        found.unwrap_or_else(|_| panic!("gave up waiting for {what}")).expect("it follows").clone()
+        found.unwrap_or_else(|_| panic!("gave up waiting for {what}")).expect("the follower runs").clone()
     }
 }
 
@@ -88,7 +88,7 @@ async fn a_rule_holds_at_once() {
         stage.until("the rule", |state| lets_in(state, "api") == (action == "allow")).await;
         times.push(changed.elapsed());
     }
-    // what a busy machine adds is not counted
+    // Take the minimum, to exclude delays from a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(50)), "{times:?}");
 }
 
@@ -99,7 +99,7 @@ async fn nothing_is_torn_down_while_the_agent_is_away_and_news_come_when_it_is_b
     stage.play(None);
     let mut refused = stage.refused.clone();
     let often = timeout(PATIENCE, refused.wait_for(|count| *count >= 30)).await;
-    drop(often.expect("all questions are asked again and again"));
+    drop(often.expect("all queries are retried"));
     assert!(Arc::ptr_eq(&before, &stage.follower.state().borrow()));
     let mut world = world();
     world.proxies.values_mut().for_each(|proxy| proxy["Proxy"]["Upstreams"] = json!([]));

@@ -1,4 +1,5 @@
-//! Scenarios: what is registered, written and healthy, and what a proxy is told then. And a follower whose source is played here.
+//! Golden tests and helpers: each scenario has registrations, config entries and health, and the
+//! expected proxy state.
 
 mod following;
 mod peers;
@@ -21,17 +22,17 @@ use tribune_types::service::{MESH_GATEWAY, MeshGateway};
 
 const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
-/// An instance: the address of its proxy, and how it does.
+/// An instance, with the address of its proxy and its health.
 #[derive(Clone, Deserialize)]
 struct Instance {
     address: String,
     #[serde(default = "passing")]
     status: String,
-    /// Its address for other datacenters.
+    /// WAN address.
     wan: Option<String>,
-    /// What its cluster says of how it is reached.
+    /// Peering metadata of an imported instance.
     meta: Option<Value>,
-    /// The virtual address of a service of another cluster.
+    /// Virtual IP of an imported service.
     virtual_ip: Option<String>,
 }
 
@@ -39,23 +40,23 @@ fn passing() -> String {
     "passing".into()
 }
 
-/// What there is in a cluster.
+/// The contents of a simulated cluster.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct World {
-    /// Registrations of proxies by id, as agents show them.
+    /// Proxy registrations by ID, as the agent API returns them.
     pub proxies: BTreeMap<String, Value>,
     /// Config entries.
     pub entries: Vec<Value>,
     open_by_default: bool,
-    /// Instances by `service`, `service@datacenter`, `service@peer.peer`, `service?filter`, and those that queries find by `name.query`,
-    /// `name.query@peer.peer`.
+    /// Instances by `service`, `service@datacenter`, `service@peer.peer` or `service?filter`.
+    /// Results of prepared queries are under `name.query` or `name.query@peer.peer`.
     instances: BTreeMap<String, Vec<Instance>>,
-    /// Other clusters, as proxies know them.
+    /// Cluster peers.
     peers: Vec<Value>,
-    /// Mesh gateways that let servers through, by datacenter.
+    /// Mesh gateways that expose servers, by datacenter.
     federated: BTreeMap<String, Vec<Instance>>,
-    /// Virtual addresses by service.
+    /// Virtual IPs by service.
     virtual_ips: BTreeMap<String, Vec<String>>,
 }
 
@@ -73,7 +74,7 @@ fn row(instance: &Instance, service: &str) -> Value {
     })
 }
 
-/// Where the instances are that a question is about.
+/// Returns the key of a query in `World::instances`.
 fn key(InstancesOf { service, datacenter, peer, filter }: &InstancesOf) -> String {
     let part = |text: &str, before: &str, after: &str| match text {
         "" => String::new(),
@@ -106,7 +107,8 @@ impl World {
         self.entries.iter().map(read).collect()
     }
 
-    /// What an agent would answer over HTTP; none while it says nothing.
+    /// Returns the result that an agent would serve over HTTP, or `None` if the query would stay
+    /// pending.
     pub fn answer(&self, question: &Question) -> Option<Answer> {
         let entries = self.entries();
         let entry = |kind, name: &str| entries.named(kind, name).map_or_else(|| json!({}), |entry| entry.to_json());
@@ -204,7 +206,7 @@ impl World {
         Some(api::read(question, body).unwrap_or_else(|error| panic!("{question:?}: {error}")))
     }
 
-    /// What a proxy is told once all its questions are answered.
+    /// Returns a proxy's state once all of its queries have results.
     pub fn state(&self, proxy: &str, before: &ProxyState) -> ProxyState {
         let mut known: BTreeMap<Question, Fact> = BTreeMap::new();
         loop {
@@ -223,13 +225,13 @@ impl World {
     }
 }
 
-/// A state as people read it: without what says nothing.
+/// Formats a state for the golden files, omitting empty fields.
 fn shown(state: &ProxyState) -> Vec<String> {
     const IDLE: [&str; 8] = [": []", ": {}", ": None", ": false", ": 0", ": \"\"", ": 0ns", ": Any"];
     let text = format!("{state:#?}");
     let says_nothing = |line: &&str| IDLE.iter().any(|idle| line.trim_end_matches(',').ends_with(idle));
     let mut lines: Vec<&str> = text.lines().filter(|line| !says_nothing(line)).collect();
-    // what is left of a field without content are its brackets
+    // Remove the brackets of fields that are now empty.
     while let Some(at) = lines.windows(2).position(|pair| {
         pair[0].contains(": ")
             && pair[0].ends_with(['{', '[', '('])
@@ -244,7 +246,7 @@ fn shown(state: &ProxyState) -> Vec<String> {
 fn scenarios_come_to_what_proxies_are_told() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let mut count = 0;
-    for file in std::fs::read_dir(folder).expect("a folder") {
+    for file in std::fs::read_dir(folder).expect("a directory") {
         let path = file.expect("a file").path();
         let text = std::fs::read_to_string(&path).expect("text");
         let mut scenario: Value =
@@ -261,10 +263,10 @@ fn scenarios_come_to_what_proxies_are_told() {
         let wanted: Vec<&str> = scenario["state"].as_array().expect("lines").iter().filter_map(Value::as_str).collect();
         assert_eq!(state.join("\n"), wanted.join("\n"), "{}", path.display());
     }
-    assert!(count > 5, "the scenarios are found");
+    assert!(count > 5, "scenario files are missing");
 }
 
-/// A proxy of `web` that uses `db`.
+/// Returns a world with a proxy for `web` that has `db` as an upstream.
 pub fn world() -> World {
     let world = json!({
         "proxies": { "web-sidecar-proxy": {
@@ -285,8 +287,8 @@ fn a_service_that_leads_elsewhere_stays_where_it_is_until_that_is_known() {
     assert_eq!((before.listeners.len(), reached(&before)), (2, 1));
     world.entries.push(json!({ "Kind": "service-resolver", "Name": "db", "Redirect": { "Service": "other" } }));
     let during = world.state("web-sidecar-proxy", &before);
-    assert_eq!(during, before, "nobody knows where other is");
-    assert!(Arc::ptr_eq(&during.listeners[1], &before.listeners[1]), "what did not change is the very same");
+    assert_eq!(during, before, "the instances of other are not known");
+    assert!(Arc::ptr_eq(&during.listeners[1], &before.listeners[1]), "an unchanged listener keeps its Arc");
     world.instances.insert("other".into(), Vec::new());
     let after = world.state("web-sidecar-proxy", &during);
     assert!(after.clusters.contains_key("db/other") && !after.clusters.contains_key("db"));
@@ -335,7 +337,7 @@ fn a_proxy_is_told_what_holds_for_the_whole_mesh() {
     assert_eq!(before.mesh, None);
     world.entries = vec![json!({ "Kind": "mesh", "TLS": { "Incoming": { "TLSMinVersion": "TLSv1_3" } } })];
     let told = world.state("web-sidecar-proxy", &before).mesh.expect("an entry");
-    let incoming = told.tls.as_ref().and_then(|tls| tls.incoming.as_ref()).expect("what is said of callers");
+    let incoming = told.tls.as_ref().and_then(|tls| tls.incoming.as_ref()).expect("incoming TLS settings");
     assert_eq!(incoming.tls_min_version, "TLSv1_3");
 }
 
@@ -376,7 +378,7 @@ fn a_transparent_proxy_knows_so_many_services() {
     world.instances.extend(names.map(|name| (name, Vec::new())));
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
     let redirected = state.listeners.iter().filter(|listener| matches!(listener.bind, Bind::Redirected(_))).count();
-    // db is among the thousand, without an address
+    // `db` is one of the 1000, but has no virtual IP.
     assert_eq!(redirected, 999);
 }
 
@@ -399,11 +401,11 @@ fn a_gateway_has_so_many_services_behind_it() {
     world.proxies = serde_json::from_value(gateway("terminating-gateway")).expect("a registration");
     world.entries[1] = json!({ "Kind": "terminating-gateway", "Name": "gate", "Services": [{ "Name": "*" }] });
     let state = world.state("gate", &ProxyState::default());
-    // one more is that where all arrive
+    // The extra one is the SNI-routing listener.
     assert_eq!(state.listeners.len(), 1001);
 }
 
-/// The rules for callers of a state.
+/// Returns the verdicts of all RBAC rules in a state.
 fn verdicts(state: &ProxyState) -> Vec<&Verdict> {
     let rules = state.listeners.iter().filter_map(|listener| match &listener.accept {
         Accept::Mesh(rules) => Some(rules),
@@ -433,6 +435,6 @@ fn a_proxy_is_told_whose_tokens_are_asked_for() {
     let state = world.state("web-sidecar-proxy", &ProxyState::default());
     asks(&state, &["okta"]);
     world.entries.remove(0);
-    // the tokens of one who is not there any more are no good, and the rule still asks for them
+    // The rule still requires a token after its provider is deleted, so no token is valid.
     asks(&world.state("web-sidecar-proxy", &state), &[]);
 }

@@ -1,11 +1,11 @@
-//! What other clusters say, and what comes of it.
+//! Tests for cluster peering.
 
 use super::*;
 use tribune_mesh::proxy_state::{Endpoint, Identity, Listener, Source, Target};
 
 const WEST: &str = "aaaaaaaa-2222-3333-4444-555555555555.consul";
 
-/// A proxy of `web` that uses `db` of the peer `west`, which says this of how `db` is reached.
+/// Returns a world in which `web` uses `db` of the peer `west`, with this peering metadata.
 fn world_with(meta: Value) -> World {
     let mut world = super::world();
     let proxy = world.proxies.get_mut("web-sidecar-proxy").expect("a proxy");
@@ -34,7 +34,7 @@ fn roots(identity: &Identity) -> Vec<(&str, &[String])> {
 fn a_peer_speaks_for_its_own_trust_domain_alone() {
     let found = reached(&world_with(meta(WEST, WEST)));
     assert_eq!((found.endpoints.len(), found.peer.expect("a peer").ids.len()), (1, 1));
-    // it would have callers believe that a service of this cluster, or a name that leads to one, is its own
+    // The peer claims an identity or SNI name outside its own trust domain.
     for (domain, external) in [(DOMAIN, WEST), (WEST, DOMAIN), ("other.consul", WEST)] {
         let found = reached(&world_with(meta(domain, external)));
         assert_eq!(found.endpoints, [], "{domain} {external}");
@@ -44,7 +44,7 @@ fn a_peer_speaks_for_its_own_trust_domain_alone() {
     }
     let mut gone = world_with(meta(WEST, WEST));
     gone.peers.clear();
-    assert_eq!(reached(&gone).endpoints, [], "nobody is a peer any more");
+    assert_eq!(reached(&gone).endpoints, [], "the peering is deleted");
 }
 
 #[test]
@@ -66,10 +66,10 @@ fn callers_of_a_peer_are_let_in_where_they_may_call() {
     };
     let (own, listener) = public(&world);
     let both = [(DOMAIN, &["root".to_owned()][..]), (WEST, &["root of west".to_owned()][..])];
-    assert_eq!(roots(&own), both, "whom it calls");
-    assert_eq!(roots(&listener.identity.expect("one of its own")), both[..1], "who calls it");
+    assert_eq!(roots(&own), both, "outbound roots");
+    assert_eq!(roots(&listener.identity.expect("a listener identity")), both[..1], "inbound roots");
     world.peers[0]["Reached"] = json!(["web"]);
-    assert_eq!(roots(&public(&world).1.identity.expect("one of its own")), both);
+    assert_eq!(roots(&public(&world).1.identity.expect("a listener identity")), both);
 }
 
 #[test]
