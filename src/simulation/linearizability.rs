@@ -1,54 +1,53 @@
-//! A checker of linearizability for single registers with compare-and-swap, and the proof that it finds what it should.
+//! A linearizability checker for registers with compare-and-swap.
 //!
-//! Each key is an object of its own (linearizability is local: a history is linearizable when that of each key is). Per
-//! key a depth-first search tries the operations that may come next, as Wing and Gong describe, and remembers the
-//! configurations that it has seen, as Lowe adds. Operations without a known outcome may have happened at any time after
-//! their call, or never.
+//! Linearizability is local, so each key is checked separately. The search is Wing and Gong's
+//! depth-first algorithm with Lowe's memoization of visited configurations. An operation with an
+//! unknown outcome may have taken effect at any time after its call, or never.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 
-/// A register holds nothing or a value; every write of a test uses a value of its own.
+/// The value of a register, if any. Every write in a test uses a unique value.
 pub type Value = Option<u64>;
 
-/// What was asked and what came back.
+/// A register operation and its result.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Operation {
-    /// A read and what it saw.
+    /// A read and the value that it returned.
     Read(Value),
-    /// A write; nothing means delete.
+    /// A write. `None` is a delete.
     Write(Value),
-    /// Set to `new` if the register holds `expected`, and whether it did.
+    /// A compare-and-swap.
     Swap {
-        /// What the register must hold.
+        /// The value that the register must have.
         expected: Value,
-        /// What it holds afterwards.
+        /// The value to store.
         new: u64,
-        /// The answer.
+        /// Whether the swap succeeded.
         done: bool,
     },
 }
 
-/// An operation with its times, in any unit that is the same for all.
+/// An operation with its call and response times, in any consistent unit.
 #[derive(Debug, Clone, Copy)]
 pub struct Event {
     /// The register.
     pub key: u32,
-    /// What was asked and answered. Of an operation without answer the answer is ignored.
+    /// The operation. Its result is ignored if there was no response.
     pub operation: Operation,
-    /// When it was called.
+    /// Time of the call.
     pub called: u64,
-    /// When it was answered; `None` when nobody knows whether it happened.
+    /// Time of the response, or `None` if the outcome is unknown.
     pub answered: Option<u64>,
 }
 
-/// Longest history of one key; the search keeps sets of operations in one word.
+/// Maximum number of operations per key, because the search stores sets of operations in a `u128`.
 pub const MAX_PER_KEY: usize = 128;
 
 /// Configurations that are tried per key before the search gives up.
 const MAX_CONFIGURATIONS: usize = 4_000_000;
 
-/// Checks a history; the error tells which key could not be explained and shows its operations.
+/// Checks that a history is linearizable. The error names the failing key and lists its operations.
 pub fn check(history: &[Event]) -> Result<(), String> {
     let mut keys: BTreeMap<u32, Vec<Event>> = BTreeMap::new();
     for event in history {
@@ -58,7 +57,7 @@ pub fn check(history: &[Event]) -> Result<(), String> {
         }
     }
     for (key, mut events) in keys {
-        // what is known first: the search then tries the unknown only where the known does not suffice
+        // Completed operations sort first, so the search tries unknown ones only when necessary.
         events.sort_by_key(|event| (event.answered.is_none(), event.called));
         assert!(events.len() <= MAX_PER_KEY, "key {key} has {} operations", events.len());
         check_key(key, &events)?;
@@ -66,7 +65,7 @@ pub fn check(history: &[Event]) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether an operation is possible in a state, and the state after it.
+/// Returns the state after an operation, or `None` if the operation is impossible in `state`.
 fn step(state: Value, event: &Event) -> Option<Value> {
     let known = event.answered.is_some();
     match event.operation {
@@ -76,7 +75,7 @@ fn step(state: Value, event: &Event) -> Option<Value> {
             (true, true) => done.then_some(Some(new)),
             (false, true) => (!done).then_some(state),
             (true, false) => Some(Some(new)),
-            // one that changes nothing and that nobody saw need not be placed
+            // A failed swap with an unknown outcome has no effect and need not be linearized.
             (false, false) => None,
         },
     }
@@ -85,7 +84,8 @@ fn step(state: Value, event: &Event) -> Option<Value> {
 fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
     let known = events.iter().filter(|event| event.answered.is_some()).count();
     let all_known = if known == 128 { u128::MAX } else { (1 << known) - 1 };
-    // by known operations and state the sets of unknown ones that were used up: a superset of one of them leads nowhere new
+    // Maps the completed operations and state to the sets of unknown operations used to get there.
+    // A superset of such a set can reach nothing new.
     let mut seen: HashMap<(u128, Value), Vec<u128>> = HashMap::new();
     let mut configurations = 0;
     let mut stack: Vec<(u128, Value)> = vec![(0, None)];
@@ -113,7 +113,7 @@ fn check_key(key: u32, events: &[Event]) -> Result<(), String> {
     Err(explain(key, events, deepest))
 }
 
-/// Pushes the configurations that can follow; the most promising last.
+/// Pushes the successor configurations, with the most promising one last.
 fn expand(events: &[Event], known: usize, placed: u128, state: Value, stack: &mut Vec<(u128, Value)>) {
     let open = |number: &usize| placed & (1 << number) == 0;
     let first_answer = (0..known).filter(open).filter_map(|number| events[number].answered).min().unwrap_or(u64::MAX);
@@ -126,7 +126,7 @@ fn expand(events: &[Event], known: usize, placed: u128, state: Value, stack: &mu
         let Some(next) = step(state, event) else { continue };
         let observes = matches!(event.operation, Operation::Read(_) | Operation::Swap { done: false, .. });
         if observes && number < known {
-            // it fits and can change nothing: placing it now can only help
+            // A matching operation without side effects can always be linearized first.
             stack.truncate(first);
             stack.push((placed | 1 << number, state));
             return;
@@ -194,7 +194,7 @@ mod tests {
             ("a lost write that happened late", &[lost(0, write(1)), at(1, 2, NOTHING), at(8, 9, read(1))]),
             ("a lost write that never happened", &[lost(0, write(1)), at(1, 2, NOTHING), at(8, 9, NOTHING)]),
             (
-                "a lost write explains a refused swap",
+                "a lost write explains a failed swap",
                 &[at(0, 1, write(1)), lost(2, write(2)), at(3, 4, swap(1, 3, false)), at(5, 6, read(2))],
             ),
             ("a lost swap that happened", &[at(0, 1, write(1)), lost(2, swap(1, 2, false)), at(8, 9, read(2))]),
@@ -215,8 +215,8 @@ mod tests {
             ("back and forth", &[at(0, 9, write(1)), at(1, 2, read(1)), at(3, 4, NOTHING)]),
             ("two swaps of one value", &[at(0, 1, write(1)), at(2, 9, swap(1, 2, true)), at(2, 9, swap(1, 3, true))]),
             ("a swap of an older value", &[at(0, 1, write(1)), at(2, 3, write(2)), at(4, 5, swap(1, 3, true))]),
-            ("a refused swap that should have worked", &[at(0, 1, write(1)), at(2, 3, swap(1, 2, false))]),
-            ("a refused swap that happened", &[at(0, 1, write(1)), at(2, 3, swap(1, 2, false)), at(4, 5, read(2))]),
+            ("a failed swap that should have worked", &[at(0, 1, write(1)), at(2, 3, swap(1, 2, false))]),
+            ("a failed swap that happened", &[at(0, 1, write(1)), at(2, 3, swap(1, 2, false)), at(4, 5, read(2))]),
             ("a lost write seen before it was called", &[at(0, 1, read(1)), lost(2, write(1))]),
             (
                 "a lost write that happened twice",
@@ -241,7 +241,7 @@ mod tests {
         assert!(error.is_err_and(|text| text.starts_with("key 1 is not linearizable")));
     }
 
-    /// Every order of every choice of lost operations, without any cleverness.
+    /// Reference implementation: tries every order and every subset of lost operations.
     fn brute_force(placed: u32, state: Value, history: &[Event]) -> bool {
         let open: Vec<usize> = (0..history.len()).filter(|number| placed & (1 << number) == 0).collect();
         if open.iter().all(|number| history[*number].answered.is_none()) {
@@ -281,7 +281,8 @@ mod tests {
         assert!(judged.iter().all(|count| *count > 1000), "one-sided: {judged:?}");
     }
 
-    /// A history that a real register produced: each operation takes effect at one moment between call and answer.
+    /// Generates a linearizable history, in which each operation takes effect at one instant
+    /// between call and response.
     fn real_history(random: &mut StdRng, clients: usize, count: usize) -> Vec<Event> {
         let mut effects: Vec<(u64, u64, u64)> = Vec::new();
         let mut free = vec![0; clients];
@@ -333,7 +334,7 @@ mod tests {
         for _ in 0..30 {
             let mut history = real_history(&mut random, 8, 110);
             assert_eq!(check(&history), Ok(()));
-            // the first value that was read comes back long after all who could have written it
+            // Read the first observed value again, long after it was overwritten.
             let first = history.iter().find_map(|event| match event.operation {
                 Operation::Read(Some(value)) if event.answered.is_some() => Some(value),
                 _ => None,

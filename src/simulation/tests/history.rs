@@ -1,4 +1,4 @@
-//! What clients and observers saw, and the invariants that it must satisfy.
+//! The history that clients and observers record, and the invariants that it must satisfy.
 
 use crate::platform;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ const OPERATIONS_PER_KEY: u32 = 6;
 /// A position in the order in which the simulation executed calls and responses.
 pub type Step = u64;
 
-/// The time for which a client was entitled to believe that it held the lock.
+/// The period during which a client could assume that it held the lock.
 #[derive(Clone, Debug)]
 pub struct LockHold {
     pub session: String,

@@ -62,7 +62,7 @@ pub enum Command {
     ReadAll,
 }
 
-/// What the observer on a machine saw last.
+/// The latest status that a machine's observer recorded.
 #[derive(Clone, Debug)]
 pub struct Status {
     pub has_lease: bool,

@@ -215,7 +215,7 @@ impl Scenario {
         }
     }
 
-    /// Starts three new servers at once, which must not form a cluster of their own.
+    /// Starts three new servers simultaneously. They must not form a cluster of their own.
     fn add_three_then_terminate_three(&mut self) {
         let old = self.cluster.members();
         if self.bootstrap == Bootstrap::Never {
