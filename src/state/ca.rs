@@ -1,4 +1,5 @@
-//! The certificate authority: its configuration, its roots, and what the built-in provider keeps (`spec/mesh.md` 4).
+//! State store for the Connect CA: configuration, roots and the built-in provider's state
+//! (`spec/mesh.md` 4).
 
 use super::index::Table;
 use super::key::join;
@@ -9,22 +10,22 @@ use std::sync::Arc;
 use tribune_types::Index;
 use tribune_types::ca::{CaConfiguration, CaOp, CaProviderState, CaRequest, CaRoot};
 
-/// Name of the counter of serial numbers, which stands among the indexes and is none.
+/// Name of the serial number counter. It is stored in the index table but is not a Raft index.
 const SERIAL: &[u8] = b"connect-ca-builtin-serial";
 
-/// The part of the tables that belongs to the authority.
+/// The CA tables.
 #[derive(Clone, Default)]
 pub struct CaTables {
-    /// Its configuration.
+    /// The CA configuration.
     pub config: Option<Arc<CaConfiguration>>,
     /// Roots by id.
     pub roots: Rows<Arc<CaRoot>>,
-    /// What the built-in provider keeps, by id.
+    /// State of the built-in provider, by ID.
     pub states: Rows<Arc<CaProviderState>>,
 }
 
 impl Writer {
-    /// Applies a change.
+    /// Applies a CA operation.
     pub fn apply_ca(&mut self, request: &CaRequest) -> Result<Outcome, String> {
         let config = || request.config.as_ref().ok_or("missing CA configuration");
         let roots = || request.roots.as_deref().ok_or("missing CA roots");
@@ -44,7 +45,7 @@ impl Writer {
         Ok(Outcome::Bool(done))
     }
 
-    /// A leaf is signed: its serial number.
+    /// Records that a leaf certificate is being signed and returns its serial number.
     pub fn sign_ca_leaf(&mut self) -> Outcome {
         self.move_table(Table::CaLeafCerts);
         Outcome::Number(self.next_ca_serial())
@@ -58,7 +59,7 @@ impl Writer {
         next
     }
 
-    /// A configuration that names an index replaces only the one that has it.
+    /// Check-and-set: a configuration with a nonzero modify index must match the stored one.
     fn may_set_ca_config(&self, config: &CaConfiguration) -> bool {
         let stored = self.tables.ca.config.as_ref().map(|stored| stored.modify_index);
         config.modify_index == 0 || stored == Some(config.modify_index)
@@ -79,7 +80,8 @@ impl Writer {
         true
     }
 
-    /// Stores the configuration as it is. Its own index is all that tells of it; readers of the roots depend on it.
+    /// Stores the configuration unchanged. It has no table index, so this wakes the watchers of the
+    /// roots, which depend on it.
     pub fn put_ca_config(&mut self, row: CaConfiguration) {
         self.tables.ca.config = Some(Arc::new(row));
         self.touched.table(Table::CaRoots);
@@ -104,7 +106,7 @@ impl Writer {
         Ok(true)
     }
 
-    /// Stores a root as it is.
+    /// Stores a root unchanged.
     pub fn put_ca_root(&mut self, row: CaRoot) {
         self.move_table(Table::CaRoots);
         self.tables.ca.roots.insert(Slot::new(&join(&[&row.id]), Arc::new(row)));
@@ -117,7 +119,7 @@ impl Writer {
         true
     }
 
-    /// Stores what the provider keeps as it is.
+    /// Stores a provider state unchanged.
     pub fn put_ca_state(&mut self, row: CaProviderState) {
         self.move_table(Table::CaProviderStates);
         self.tables.ca.states.insert(Slot::new(&join(&[&row.id]), Arc::new(row)));
@@ -132,12 +134,12 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// The configuration, once there is one.
+    /// Returns the CA configuration, if one has been set.
     pub fn ca_config(&self) -> Option<Arc<CaConfiguration>> {
         self.tables().ca.config.clone()
     }
 
-    /// The roots. Their index also moves when the configuration changes.
+    /// Returns the CA roots. The index also advances when the configuration changes.
     pub fn ca_roots(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<CaRoot>>) {
         ws.watch_table(Table::CaRoots);
         let tables = self.tables();
@@ -146,17 +148,17 @@ impl Snapshot {
         (index, tables.ca.roots.iter().map(|slot| slot.value.clone()).collect())
     }
 
-    /// Index of the roots alone, which a change of them must name.
+    /// Returns the index of the roots table alone, for check-and-set.
     pub fn ca_roots_index(&self) -> Index {
         self.tables().indexes.table(Table::CaRoots)
     }
 
-    /// Index of the last leaf that was signed.
+    /// Returns the index at which the last leaf certificate was signed.
     pub fn ca_leaf_index(&self) -> Index {
         self.tables().indexes.table(Table::CaLeafCerts)
     }
 
-    /// What the built-in provider keeps, one row for each of its settings.
+    /// Returns the built-in provider's states, one per provider configuration.
     pub fn ca_states(&self) -> Vec<Arc<CaProviderState>> {
         self.tables().ca.states.iter().map(|slot| slot.value.clone()).collect()
     }

@@ -19,18 +19,18 @@ pub type MetaFilter = BTreeMap<String, String>;
 /// A node with its instances.
 pub type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
 
-/// True when the node has all pairs.
+/// Returns whether the node has all the metadata pairs.
 pub fn has_meta(node: &Node, wanted: &MetaFilter) -> bool {
     wanted.iter().all(|(key, value)| node.meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
 }
 
-/// True when the instance has all tags, compared without case.
+/// Returns whether the instance has all the tags, ignoring case.
 pub fn has_tags(service: &NodeService, wanted: &[String]) -> bool {
     let has = |tag: &String| service.tags.iter().flatten().any(|own| lower(own) == lower(tag));
     wanted.iter().all(has)
 }
 
-/// An instance joined with its node.
+/// Joins an instance with its node.
 fn joined(node: &Node, service: &NodeService) -> ServiceNode {
     ServiceNode {
         id: node.id.clone(),
@@ -60,18 +60,19 @@ fn joined(node: &Node, service: &NodeService) -> ServiceNode {
 }
 
 impl Tables {
-    /// The node of a row whose key has the node behind `skip` parts.
+    /// Returns the node of a row whose key has the node name after `skip` parts.
     pub fn node_of<T: Clone>(&self, slot: &Slot<T>, skip: usize) -> &Arc<Node> {
         let node = self.nodes.get(node_part(slot, skip));
-        &node.expect("services and checks go with their node").value
+        &node.expect("services and checks are deleted with their node").value
     }
 
-    /// A node by name, or else by id prefix.
+    /// Looks up a node by name, then by ID prefix.
     pub fn node_by_any(&self, name_or_id: &str) -> Option<&Arc<Node>> {
         self.node(name_or_id).or_else(|| self.node_by_id_prefix(name_or_id))
     }
 
-    /// Index of a service that has (or has not) instances; what a missing one reports depends on `tables`.
+    /// Returns a service's index. A service without instances uses the last extinction index;
+    /// `tables` is the fallback.
     pub fn service_index(&self, name: &str, exists: bool, tables: &[Table]) -> Index {
         let extinction = self.indexes.table(Table::ServiceLastExtinction);
         if !exists && extinction > 0 {
@@ -86,15 +87,15 @@ impl Tables {
 const CATALOG: [Table; 3] = [Table::ServiceLastExtinction, Table::Nodes, Table::Services];
 
 impl Snapshot {
-    /// All nodes with this metadata, by name.
+    /// Returns all nodes with this metadata, sorted by name.
     pub fn nodes(&self, ws: &mut WatchSet, meta: &MetaFilter) -> (Index, Vec<Arc<Node>>) {
         ws.watch_table(Table::Nodes);
         let nodes = self.tables().nodes.iter().map(|slot| &slot.value);
         (self.tables().indexes.table(Table::Nodes), nodes.filter(|node| has_meta(node, meta)).cloned().collect())
     }
 
-    /// Watches a node that was asked for by name or id prefix, and returns its index and row. An unknown node has the index of
-    /// the last removal of a node; an id prefix that is too short or fits several has none.
+    /// Watches a node by name or ID prefix and returns its index and row. An unknown node gets the
+    /// index of the last node removal; an ID prefix that is too short or ambiguous gets 0.
     fn watched_node(&self, ws: &mut WatchSet, name_or_id: &str) -> (Index, Option<&Arc<Node>>) {
         let tables = self.tables();
         if let Some(node) = tables.node_by_any(name_or_id) {
@@ -114,20 +115,20 @@ impl Snapshot {
         (if ambiguous { 0 } else { tables.indexes.table(Table::NodeLastExtinction) }, None)
     }
 
-    /// A node by name, or else by an id prefix of at least two characters that fits one node only.
+    /// Returns a node by name, or else by a unique ID prefix of at least two characters.
     pub fn node(&self, ws: &mut WatchSet, name_or_id: &str) -> (Index, Option<Arc<Node>>) {
         let (index, node) = self.watched_node(ws, name_or_id);
         (index, node.cloned())
     }
 
-    /// A node with its instances, by instance id.
+    /// Returns a node with its instances, sorted by instance ID.
     pub fn node_services(&self, ws: &mut WatchSet, name_or_id: &str) -> (Index, Option<NodeWithServices>) {
         let (index, node) = self.watched_node(ws, name_or_id);
         let found = node.map(|node| (node.clone(), self.tables().services_on(&node.node).cloned().collect()));
         (index, found)
     }
 
-    /// Service names with the union of their tags; with metadata only those on such nodes.
+    /// Returns service names with the union of their tags, restricted to nodes that match `meta`.
     pub fn services(&self, ws: &mut WatchSet, meta: &MetaFilter) -> (Index, ServiceTags) {
         let mut names = ServiceTags::new();
         for slot in self.tables().services_by_name.iter() {
@@ -156,7 +157,7 @@ impl Snapshot {
         self.tables().indexes.max(&[Table::Nodes, Table::Services])
     }
 
-    /// Names of all services.
+    /// Returns the names of all services.
     pub fn service_names(&self, ws: &mut WatchSet) -> (Index, Vec<String>) {
         let mut names: Vec<String> = Vec::new();
         for slot in self.tables().services_by_name.iter() {
@@ -167,11 +168,11 @@ impl Snapshot {
         (self.services_index(ws, &MetaFilter::new()), names)
     }
 
-    /// Every instance joined with its node, by service name.
+    /// Returns every instance joined with its node, sorted by service name.
     pub fn all_service_nodes(&self, ws: &mut WatchSet, meta: &MetaFilter) -> (Index, Vec<ServiceNode>) {
         let rows = self.joined_rows(self.tables().services_by_name.iter(), &[], meta);
         let index = self.services_index(ws, meta);
-        // Node rows are part of the answer even where they are not part of its index.
+        // Node rows are part of the result even when they do not contribute to its index.
         ws.watch_table(Table::Nodes);
         (index, rows)
     }
@@ -190,7 +191,8 @@ impl Snapshot {
             .collect()
     }
 
-    /// Instances of a service that have all tags (compared without case), on nodes with this metadata.
+    /// Returns the instances of a service that have all `tags` (ignoring case), on nodes that match
+    /// `meta`.
     pub fn service_nodes(
         &self,
         ws: &mut WatchSet,
@@ -210,7 +212,8 @@ impl Snapshot {
         (tables.service_index(&name, exists, &CATALOG[1..]), rows)
     }
 
-    /// Mesh-capable endpoints of a service: its proxies and native instances, and gateways that lead to it.
+    /// Returns a service's mesh-capable endpoints: proxies, native instances and terminating
+    /// gateways.
     pub fn connect_service_nodes(&self, ws: &mut WatchSet, name: &str) -> (Index, Vec<ServiceNode>) {
         let tables = self.tables();
         let gateways = self.gateways_of(ws, Kind::TerminatingGateway, name);
@@ -226,34 +229,35 @@ impl Snapshot {
         (gateways.index.max(tables.service_index(&name, exists, &CATALOG[1..])), rows)
     }
 
-    /// A node by name, for lookups that nobody waits on.
+    /// Returns a node by name, without setting a watch.
     pub fn node_by_name(&self, name: &str) -> Option<Arc<Node>> {
         self.tables().node(name).cloned()
     }
 
-    /// The node with this id, whatever its name.
+    /// Returns the node with this ID.
     pub fn node_with_id(&self, id: &str) -> Option<Arc<Node>> {
         if id.is_empty() { None } else { self.tables().node_by_id(id).cloned() }
     }
 
-    /// The instance that a write with this node and id would change.
+    /// Returns an instance by node and ID, without setting a watch.
     pub fn instance(&self, node: &str, id: &str) -> Option<Arc<NodeService>> {
         self.tables().service(node, id).cloned()
     }
 
-    /// The check that a write with this node and id would change.
+    /// Returns a check by node and ID, without setting a watch.
     pub fn check(&self, node: &str, id: &str) -> Option<Arc<HealthCheck>> {
         self.tables().check(node, id).cloned()
     }
 
-    /// The index of the whole catalog; it moves with every change of a node, instance or check, whichever it is.
+    /// Returns the index of the whole catalog, which advances with any change to a node, instance
+    /// or check.
     pub fn catalog_index(&self, ws: &mut WatchSet) -> Index {
         const ALL: [Table; 3] = [Table::Nodes, Table::Services, Table::Checks];
         ALL.into_iter().for_each(|table| ws.watch_table(table));
         self.tables().indexes.max(&ALL)
     }
 
-    /// The first node (by name) with this address.
+    /// Returns the first node, by name, that has this address.
     pub fn node_by_address(&self, address: &str) -> Option<Arc<Node>> {
         let mut nodes = self.tables().nodes.iter().map(|slot| &slot.value);
         nodes.find(|node| node.address == address).cloned()

@@ -1,4 +1,5 @@
-//! The `checks` table: a critical check ends the sessions that depend on it (`spec/semantics.md` 2, 5.5, 7.6).
+//! The `checks` table. A critical check invalidates the sessions that depend on it
+//! (`spec/semantics.md` 2, 5.5, 7.6).
 
 use super::index::Table;
 use super::key::join;
@@ -11,16 +12,16 @@ use tribune_types::same::same_check;
 use tribune_types::validate::CheckBudget;
 use tribune_types::{Error, HealthCheck, Index, Session};
 
-/// Type of a check that follows the sessions of its name.
+/// Type of a check whose status mirrors the sessions with a given name.
 const SESSION_CHECK: &str = "session";
 
 impl Tables {
-    /// A check by node and id.
+    /// Returns a check by node and ID.
     pub fn check(&self, node: &str, id: &str) -> Option<&Arc<HealthCheck>> {
         self.checks.get(&join(&[node, id])).map(|slot| &slot.value)
     }
 
-    /// The checks of an instance, or with an empty service id those of the node itself.
+    /// Returns the checks of an instance, or the node checks if `service_id` is empty.
     pub fn checks_of(&self, node: &str, service_id: &str) -> impl Iterator<Item = &Arc<HealthCheck>> {
         self.checks_by_instance.iter_prefix(&join(&[node, service_id])).map(|slot| &slot.value)
     }
@@ -54,7 +55,8 @@ impl Writer {
             row.service_name = service.service.clone();
             row.service_tags = service.tags.clone().unwrap_or_default();
         }
-        // Also when the row stays as it is; and before it is compared, because a row can follow the sessions that end here.
+        // Invalidate even if the row is unchanged. Do it before comparing, because invalidation can
+        // update session checks.
         if row.status == "critical" {
             self.delete_sessions_of_check(&row);
         }
@@ -69,7 +71,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores a row as it is and moves the indexes that depend on it.
+    /// Stores a check unchanged and advances the indexes that depend on it.
     pub fn put_check(&mut self, row: HealthCheck) {
         let row = Arc::new(row);
         let old = self.tables.checks.insert(Slot::new(&join(&[&row.node, &row.check_id]), row.clone()));
@@ -110,7 +112,7 @@ impl Writer {
         }
     }
 
-    /// The health of the check's instance, or of everything on its node, changed.
+    /// Advances the index of the check's service, or of every service on the node for a node check.
     fn move_health_of(&mut self, check: &HealthCheck) {
         if check.service_id.is_empty() {
             self.move_services_of(&check.node, false);
@@ -119,13 +121,14 @@ impl Writer {
         }
     }
 
-    /// Removes a check and ends the sessions that list it; an unknown one is fine.
+    /// Deletes a check and invalidates the sessions that list it. A missing check is ignored.
     pub fn delete_check(&mut self, node: &str, id: &str) {
         let Some(row) = self.tables.checks.remove(&join(&[node, id])).map(|slot| slot.value) else { return };
         self.unlink_check(&row);
         self.move_health_of(&row);
         if row.service_id.is_empty() {
-            // A quirk that clients can see: this moves the services table, though no service changed.
+            // A quirk that clients can see: the services index advances although no service
+            // changed.
             self.move_table(Table::Services);
         }
         self.delete_sessions_of_check(&row);
@@ -139,7 +142,8 @@ impl Writer {
         }
     }
 
-    /// Checks of type `session` on the session's node follow it (`spec/semantics.md` 7.6). Their ModifyIndex stays.
+    /// Updates the node's `session` checks that track this session (`spec/semantics.md` 7.6). Their
+    /// ModifyIndex is unchanged.
     pub fn follow_session(&mut self, session: &Session, status: &str, output: String) {
         let follows = |check: &&Arc<HealthCheck>| {
             check.kind == SESSION_CHECK && !session.name.is_empty() && check.definition.session_name == session.name
@@ -152,7 +156,8 @@ impl Writer {
         }
     }
 
-    /// What a session needs of its checks: present and not critical, unless they follow sessions themselves.
+    /// Validates that a session's checks exist and are not critical. Checks of type `session` may
+    /// be critical.
     pub fn session_checks_pass(&self, session: &Session) -> Result<(), String> {
         for id in session.check_ids() {
             let Some(check) = self.tables.check(&session.node, id) else {
@@ -165,7 +170,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a check if `modify_index` matches the row (0: if there is none). False when it does not.
+    /// Writes a check if `modify_index` matches the stored row (0 if there is none). Returns
+    /// whether it matched.
     pub fn ensure_check_cas(&mut self, check: &HealthCheck) -> Result<bool, String> {
         let stored = self.tables.check(&check.node, &check.check_id).map(|row| row.modify_index);
         if !cas_matches(stored, check.modify_index) {
@@ -174,7 +180,7 @@ impl Writer {
         self.ensure_check(check).map(|()| true)
     }
 
-    /// Removes a check if its index matches. False when it does not, or when there is none.
+    /// Deletes a check if it exists and its modify index matches. Returns whether it did.
     pub fn delete_check_cas(&mut self, node: &str, id: &str, index: Index) -> bool {
         let matches = self.tables.check(node, id).is_some_and(|row| row.modify_index == index);
         if matches {

@@ -39,7 +39,7 @@ impl UnsupportedVersion {
     /// Checks that this release can apply the log and the snapshots of a cluster version.
     ///
     /// # Errors
-    /// The version is newer than this release.
+    /// Returns an error if the version is newer than this release supports.
     pub fn check(cluster: u32) -> Result<(), UnsupportedVersion> {
         let supported = version::SUPPORTED;
         if cluster > supported.max { Err(UnsupportedVersion { cluster, supported }) } else { Ok(()) }
@@ -108,7 +108,7 @@ pub struct Mismatches {
 pub struct ClusterTables {
     /// The cluster version. It never decreases.
     pub version: u32,
-    /// What replica checks found.
+    /// The mismatches found by replica checks.
     pub mismatches: Option<Arc<Mismatches>>,
 }
 

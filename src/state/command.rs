@@ -22,14 +22,14 @@ use tribune_types::{
     SystemMetadataRequest, Timestamp, TombstoneRequest,
 };
 
-/// A change of the state, as it stands in the log.
+/// A state change as stored in the Raft log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
-    /// Node, service and checks.
+    /// Registers a node, service and checks.
     Register(Box<RegisterRequest>),
     /// Removal of a service, a check or a node.
     Deregister(DeregisterRequest),
-    /// One key or prefix.
+    /// A KV operation on one key or prefix.
     Kvs(KvRequest),
     /// Session create or destroy.
     Session(SessionRequest),
@@ -39,39 +39,39 @@ pub enum Command {
     CoordinateBatch(Vec<NodeCoordinate>),
     /// A prepared query.
     PreparedQuery(Box<PreparedQueryRequest>),
-    /// All operations or none.
+    /// An atomic transaction.
     Txn(TxnRequest),
     /// Autopilot settings.
     Autopilot(AutopilotSetRequest),
-    /// A fact the servers agree on.
+    /// A system metadata entry.
     SystemMetadata(SystemMetadataRequest),
-    /// The first token.
+    /// Creates the bootstrap token.
     AclBootstrap(Box<AclBootstrapEntry>),
-    /// Tokens.
+    /// Creates or updates tokens.
     AclTokenSet(AclTokenBatchSet),
     /// Removal of tokens.
     AclTokenDelete(AclTokenBatchDelete),
-    /// Policies.
+    /// Creates or updates policies.
     AclPolicySet(AclPolicyBatchSet),
     /// Removal of policies.
     AclPolicyDelete(AclPolicyBatchDelete),
-    /// Roles.
+    /// Creates or updates roles.
     AclRoleSet(AclRoleBatchSet),
     /// Removal of roles.
     AclRoleDelete(AclRoleBatchDelete),
-    /// Binding rules.
+    /// Creates or updates binding rules.
     AclBindingRuleSet(AclBindingRuleBatchSet),
     /// Removal of binding rules.
     AclBindingRuleDelete(AclBindingRuleBatchDelete),
-    /// Auth methods.
+    /// Creates or updates auth methods.
     AclAuthMethodSet(AclAuthMethodBatchSet),
     /// Removal of auth methods with their binding rules and tokens.
     AclAuthMethodDelete(AclAuthMethodBatchDelete),
-    /// Configuration, roots and keys of the certificate authority.
+    /// Changes the CA's configuration, roots or keys.
     Ca(Box<CaRequest>),
-    /// A leaf is being signed.
+    /// Allocates the serial number of a leaf certificate.
     CaLeaf(CaLeafRequest),
-    /// Virtual addresses that users give a service.
+    /// Assigns manual virtual IPs to a service.
     ManualVirtualIps(ServiceVirtualIp),
     /// A config entry.
     ConfigEntry(Box<ConfigEntryRequest>),
@@ -79,19 +79,19 @@ pub enum Command {
     Intention(Box<IntentionRequest>),
     /// A peering with another cluster.
     Peering(Box<PeeringWrite>),
-    /// Removal of a peering, by its id, with all that came from there.
+    /// Deletes a peering by ID, with all data imported from it.
     PeeringDelete(String),
-    /// The other cluster has removed the peering with this id: what came from there goes.
+    /// The peer has deleted the peering with this ID: removes the imported data.
     PeeringTerminate(String),
-    /// The roots of another cluster.
+    /// Stores a peer's trust bundle.
     TrustBundle(Box<TrustBundle>),
     /// The secrets of a peering.
     PeeringSecrets(SecretsChange),
-    /// A service of another cluster.
+    /// Imports a service from a peer.
     Import(Box<ImportRequest>),
-    /// Where a datacenter has its mesh gateways.
+    /// Changes a datacenter's federation state.
     FederationState(Box<FederationStateRequest>),
-    /// How the servers are.
+    /// Records the servers' health summary.
     Servers(ServerSummary),
     /// Raises the cluster version.
     ClusterVersion(u32),
@@ -103,26 +103,26 @@ pub enum Command {
     Ignored(u8),
 }
 
-/// What applying a command answers.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// Nothing to say.
+    /// Success without a value.
     Done,
     /// Whether a compare, lock or delete succeeded.
     Bool(bool),
-    /// The number that was taken.
+    /// An allocated number, such as a certificate serial.
     Number(u64),
     /// Id of the created session.
     Session(String),
-    /// Answer of a transaction.
+    /// The result of a transaction.
     Txn(TxnResponse),
-    /// What became of virtual addresses.
+    /// The result of a manual virtual IP assignment.
     ManualIps(ManualVipsResponse),
-    /// The command was refused; nothing of it was stored.
+    /// The command was rejected and changed nothing.
     Error(Error),
 }
 
-/// Why a log entry is no command.
+/// An error decoding a log entry.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// No type byte.
@@ -136,12 +136,12 @@ pub enum DecodeError {
     Body {
         /// Type byte.
         kind: u8,
-        /// What is wrong.
+        /// The underlying error.
         source: msgpack::Error,
     },
 }
 
-/// Set in a type byte when a server that does not know the type may pass over the entry (log only).
+/// Type byte flag that lets a server skip a log entry whose type it does not know.
 const MAY_IGNORE: u8 = 0x80;
 
 /// Type bytes of commands and snapshot records (`spec/snapshot.md` 3.2).
@@ -164,7 +164,7 @@ pub mod kind {
     pub const TXN: u8 = 8;
     /// Autopilot settings.
     pub const AUTOPILOT: u8 = 9;
-    /// The first token.
+    /// ACL bootstrap.
     pub const ACL_BOOTSTRAP: u8 = 11;
     /// Tokens, or a token in a snapshot.
     pub const ACL_TOKEN: u8 = 17;
@@ -186,39 +186,39 @@ pub mod kind {
     pub const ACL_AUTH_METHOD: u8 = 27;
     /// Removal of auth methods with their binding rules and tokens.
     pub const ACL_AUTH_METHOD_DELETE: u8 = 28;
-    /// Changes of the certificate authority, or a root in a snapshot.
+    /// A CA operation, or a root in a snapshot.
     pub const CA: u8 = 13;
-    /// What its built-in provider keeps, in snapshots only.
+    /// State of the built-in CA provider, in snapshots only.
     pub const CA_PROVIDER_STATE: u8 = 14;
-    /// Its configuration, in snapshots only.
+    /// The CA configuration, in snapshots only.
     pub const CA_CONFIG: u8 = 15;
-    /// A leaf is being signed.
+    /// Signing of a leaf certificate.
     pub const CA_LEAF: u8 = 21;
-    /// Change of an intention, or one in a snapshot from before there were config entries for them.
+    /// An intention change, or a legacy intention in a snapshot.
     pub const INTENTION: u8 = 12;
     /// Change of a config entry, or one in a snapshot.
     pub const CONFIG_ENTRY: u8 = 22;
     /// A table index, in snapshots only.
     pub const INDEX: u8 = 16;
-    /// Half-arrived chunks of large entries, in snapshots only.
+    /// Incomplete chunks of large entries, in snapshots only.
     pub const CHUNKING: u8 = 29;
-    /// Where a datacenter has its mesh gateways.
+    /// A datacenter's federation state.
     pub const FEDERATION_STATE: u8 = 30;
     /// System metadata.
     pub const SYSTEM_METADATA: u8 = 31;
-    /// Virtual addresses of a service, in snapshots only.
+    /// Virtual IPs of a service, in snapshots only.
     pub const SERVICE_VIRTUAL_IP: u8 = 32;
-    /// A virtual address that is free, in snapshots only.
+    /// A free virtual IP, in snapshots only.
     pub const FREE_VIRTUAL_IP: u8 = 33;
-    /// Virtual addresses that users give a service.
+    /// Manually assigned virtual IPs.
     pub const MANUAL_VIRTUAL_IPS: u8 = 43;
     /// A peering.
     pub const PEERING: u8 = 35;
     /// Removal of a peering.
     pub const PEERING_DELETE: u8 = 36;
-    /// The other cluster has removed a peering.
+    /// Termination of a peering by the peer.
     pub const PEERING_TERMINATE: u8 = 37;
-    /// Roots of another cluster.
+    /// A peer's trust bundle.
     pub const TRUST_BUNDLE: u8 = 38;
     /// Secrets of a peering.
     pub const PEERING_SECRETS: u8 = 40;
@@ -228,17 +228,18 @@ pub mod kind {
     pub const REPLICA_CHECK: u8 = 60;
     /// The cluster version; specific to Tribune, in the log only.
     pub const CLUSTER_VERSION: u8 = 61;
-    /// A service of another cluster; ours alone, in the log only.
+    /// A service imported from a peer; specific to Tribune, in the log only.
     pub const IMPORT: u8 = 62;
-    /// How the servers are; ours alone, in the log only.
+    /// The servers' health summary; specific to Tribune, in the log only.
     pub const SERVERS: u8 = 63;
 }
 
 impl Command {
-    /// Type byte and msgpack of the request.
+    /// Encodes the command as a type byte followed by msgpack.
     ///
     /// # Errors
-    /// The request is too large or nested too deep to be read again from the log or a snapshot.
+    /// Returns an error if the request is too large or too deeply nested to be read back from the
+    /// log or a snapshot.
     pub fn encode(&self) -> Result<Bytes, msgpack::Error> {
         let mut out = Vec::with_capacity(256);
         match self {
@@ -333,7 +334,8 @@ impl Command {
         })
     }
 
-    /// When it was given to the log. The states of checks begin then: what a log makes must not depend on who applies it, and when.
+    /// Returns when the command was proposed. Check status changes use this time, so that applying
+    /// the log is deterministic.
     pub fn time(&self) -> Timestamp {
         match self {
             Command::Register(request) => request.time,
@@ -345,7 +347,7 @@ impl Command {
         }
     }
 
-    /// Notes when it is given to the log, if it is one that can change the state of a check.
+    /// Records the proposal time in commands that can change a check's status.
     pub fn stamp(&mut self, now: Timestamp) {
         let time = match self {
             Command::Register(request) => &mut request.time,

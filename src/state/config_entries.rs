@@ -26,7 +26,7 @@ use tribune_types::{Error, Index};
 pub struct EntryTables {
     /// Entries by kind, name.
     pub rows: Rows<Arc<ConfigEntry>>,
-    /// Entries by a service that they lead to, kind, name.
+    /// Entries by referenced service, kind, name.
     by_service: Rows<Arc<ConfigEntry>>,
 }
 
@@ -95,7 +95,7 @@ impl Snapshot {
     /// This can take seconds: call it off the runtime threads.
     ///
     /// # Errors
-    /// The entries would contradict each other or exceed a budget.
+    /// Returns an error if the entries would contradict each other or exceed a budget.
     pub fn precheck(&self, command: &mut Command) -> Result<(), Error> {
         let tables = self.tables();
         let (change, checked_at) = match command {
@@ -151,7 +151,7 @@ impl Writer {
         if kind == Kind::TerminatingGateway { self.renew_way_out(&name, &led_out) } else { Ok(()) }
     }
 
-    /// Removes an entry. One that is gone already is no error.
+    /// Deletes an entry. A missing one is ignored.
     fn delete_config_entry(&mut self, kind: Kind, name: &str) -> Result<(), String> {
         let Some(stored) = self.tables.named(kind, name) else { return Ok(()) };
         self.unlink_config_entry(&stored);
@@ -161,7 +161,7 @@ impl Writer {
         if kind == Kind::TerminatingGateway { self.renew_way_out(name, &linked(Some(&stored))) } else { Ok(()) }
     }
 
-    /// Stores an entry as it is.
+    /// Stores an entry unchanged.
     pub fn put_config_entry(&mut self, row: Arc<ConfigEntry>) {
         let (kind, name) = (row.kind(), row.name());
         if let Some(old) = self.tables.named(kind, name) {
@@ -194,7 +194,7 @@ impl Writer {
     }
 }
 
-/// Entries with a note of what is read: a change of that wakes who waits.
+/// A view of the config entries that sets a watch on everything read through it.
 struct Watched<'a> {
     tables: &'a Tables,
     watch: RefCell<&'a mut WatchSet>,
@@ -218,19 +218,19 @@ impl Entries for Watched<'_> {
 }
 
 impl Snapshot {
-    /// Index of the last change of any entry.
+    /// Returns the index of the last change to any entry.
     fn config_index(&self, ws: &mut WatchSet) -> Index {
         ws.depend_tables(&[Table::ConfigEntries]);
         self.tables().indexes.table(Table::ConfigEntries)
     }
 
-    /// An entry.
+    /// Returns an entry by kind and name.
     pub fn config_entry(&self, ws: &mut WatchSet, kind: Kind, name: &str) -> (Index, Option<Arc<ConfigEntry>>) {
         ws.watch(Space::ConfigEntry, &key(kind, name));
         (self.config_index(ws), self.tables().named(kind, name))
     }
 
-    /// All entries of a kind, or all there are.
+    /// Returns all entries of a kind, or of every kind if `kind` is `None`.
     pub fn config_entries(&self, ws: &mut WatchSet, kind: Option<Kind>) -> (Index, Vec<Arc<ConfigEntry>>) {
         let rows = match kind {
             Some(kind) => {
@@ -245,13 +245,14 @@ impl Snapshot {
         (self.config_index(ws), rows)
     }
 
-    /// Answers a question about entries; a change of those that it looks at wakes.
+    /// Runs `query` on the config entries and watches those that it reads.
     pub fn with_config_entries<T>(&self, ws: &mut WatchSet, ask: impl FnOnce(&dyn Entries) -> T) -> (Index, T) {
         let answer = self.ask_entries(ws, ask);
         (self.config_index(ws), answer)
     }
 
-    /// The same for answers whose index has nothing to do with other entries.
+    /// Runs `query` like [`Snapshot::with_config_entries`], without depending on the config
+    /// entries' index.
     pub(super) fn ask_entries<T>(&self, ws: &mut WatchSet, ask: impl FnOnce(&dyn Entries) -> T) -> T {
         ask(&Watched { tables: self.tables(), watch: RefCell::new(ws) })
     }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use tribune_types::{Coordinate, Index, NodeCoordinate};
 
 impl Writer {
-    /// Stores coordinates; those of unknown nodes are passed over, because their removal is tied to the node's.
+    /// Stores coordinates. Those of unknown nodes are skipped, because only deleting a node removes
+    /// its coordinates.
     pub fn update_coordinates(&mut self, rows: &[NodeCoordinate]) {
         for row in rows {
             if self.tables.node(&row.node).is_some() {
@@ -20,7 +21,7 @@ impl Writer {
         self.move_table(Table::Coordinates);
     }
 
-    /// Stores a row as it is.
+    /// Stores a coordinate unchanged.
     pub fn put_coordinate(&mut self, row: NodeCoordinate) {
         self.touch(Space::NodeCoordinates, &row.node);
         self.tables.coordinates.insert(Slot::new(&join(&[&row.node, &row.segment]), row));
@@ -29,14 +30,14 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// All coordinates, by node.
+    /// Returns all coordinates, sorted by node.
     pub fn coordinates(&self, ws: &mut WatchSet) -> (Index, Vec<NodeCoordinate>) {
         ws.watch_table(Table::Coordinates);
         let rows = self.tables().coordinates.iter().map(|slot| slot.value.clone()).collect();
         (self.tables().indexes.table(Table::Coordinates), rows)
     }
 
-    /// Coordinates of a node, by segment.
+    /// Returns a node's coordinates, sorted by segment.
     pub fn node_coordinates(&self, ws: &mut WatchSet, node: &str) -> (Index, Vec<NodeCoordinate>) {
         ws.watch(Space::NodeCoordinates, lower(node).as_bytes());
         ws.depend_tables(&[Table::Coordinates]);
@@ -44,7 +45,7 @@ impl Snapshot {
         (self.tables().indexes.table(Table::Coordinates), rows)
     }
 
-    /// A node's coordinate in the default segment, for sorting by distance.
+    /// Returns a node's coordinate in the default segment, for sorting by distance.
     pub fn coordinate_of(&self, node: &str) -> Option<Arc<Coordinate>> {
         self.tables().coordinates.get(&join(&[node, ""]))?.value.coord.clone()
     }

@@ -1,17 +1,19 @@
-//! Lock delays: a clock of each server's own, never in the log or in snapshots (`spec/semantics.md` 6.4).
+//! Lock delays. Each server tracks them on its local clock; they are never in the log or in
+//! snapshots (`spec/semantics.md` 6.4).
 
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 use tribune_types::GoDuration;
 
-/// Longest delay, whatever a session asks for.
+/// Upper bound on a session's lock delay.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
-/// Expired entries are swept when the map has grown to this, and then to twice what was left.
+/// Map size that triggers the first sweep of expired entries. Later sweeps run at twice the
+/// remaining size.
 const FIRST_SWEEP: usize = 1024;
 
-/// Keys that refuse acquisition for a while.
+/// Keys that temporarily cannot be acquired.
 #[derive(Default)]
 pub struct LockDelays {
     until: HashMap<Box<str>, Instant>,
@@ -19,7 +21,7 @@ pub struct LockDelays {
 }
 
 impl LockDelays {
-    /// A session that held the key ended.
+    /// Starts the delay of a key whose holding session was invalidated.
     pub fn start(&mut self, key: &str, delay: GoDuration, now: Instant) {
         let delay = delay.to_std().min(MAX_DELAY);
         if delay.is_zero() {
@@ -32,7 +34,7 @@ impl LockDelays {
         self.until.insert(key.into(), now + delay);
     }
 
-    /// What is left of a key's delay.
+    /// Returns the remaining delay of a key.
     pub fn remaining(&mut self, key: &str, now: Instant) -> Option<Duration> {
         let left = self.until.get(key)?.checked_duration_since(now).filter(|left| !left.is_zero());
         if left.is_none() {
@@ -41,7 +43,7 @@ impl LockDelays {
         left
     }
 
-    /// Forgets all delays.
+    /// Removes all delays.
     pub fn clear(&mut self) {
         self.until.clear();
     }

@@ -1,4 +1,4 @@
-//! Federation states: where the mesh gateways of every datacenter are (`spec/semantics.md` 23.5).
+//! Federation states, which list each datacenter's mesh gateways (`spec/semantics.md` 23.5).
 
 use super::index::Table;
 use super::key::join;
@@ -10,7 +10,7 @@ use tribune_types::Index;
 use tribune_types::federation::{FederationState, FederationStateOp, FederationStateRequest};
 
 impl Writer {
-    /// Stores or removes what a datacenter tells of itself.
+    /// Upserts or deletes a datacenter's federation state.
     pub fn apply_federation_state(&mut self, request: &FederationStateRequest) -> Result<Outcome, String> {
         let state = request.state.as_ref().filter(|state| !state.datacenter.is_empty());
         let state = state.ok_or("missing datacenter on federation state")?;
@@ -21,7 +21,7 @@ impl Writer {
                 let create_index = self.tables.federation.get(&key).map_or(self.index, |slot| slot.value.create_index);
                 let mut row = FederationState { create_index, modify_index: self.index, ..state.clone() };
                 if row.primary_modify_index == 0 {
-                    // this is the primary: copies have the index of the original
+                    // This is the primary. Replicated states carry the primary's index.
                     row.primary_modify_index = self.index;
                 }
                 self.put_federation_state(row);
@@ -36,7 +36,7 @@ impl Writer {
         }
     }
 
-    /// Stores a row as it is.
+    /// Stores a federation state unchanged.
     pub fn put_federation_state(&mut self, row: FederationState) {
         self.move_table(Table::FederationStates);
         self.tables.federation.insert(Slot::new(&join(&[&row.datacenter]), Arc::new(row)));
@@ -44,14 +44,14 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// What all datacenters tell of themselves, by name.
+    /// Returns all federation states, sorted by datacenter.
     pub fn federation_states(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<FederationState>>) {
         ws.watch_table(Table::FederationStates);
         let rows = self.tables().federation.iter().map(|slot| slot.value.clone()).collect();
         (self.tables().indexes.table(Table::FederationStates), rows)
     }
 
-    /// What a datacenter tells of itself.
+    /// Returns a datacenter's federation state.
     pub fn federation_state(&self, ws: &mut WatchSet, datacenter: &str) -> (Index, Option<Arc<FederationState>>) {
         ws.watch_table(Table::FederationStates);
         let row = self.tables().federation.get(&join(&[datacenter])).map(|slot| slot.value.clone());

@@ -1,39 +1,39 @@
-//! Entries of the log and templates of queries, for `tribune_fuzzing`.
+//! Fuzz targets for log entries, snapshots and prepared query templates, used by `tribune_fuzzing`.
 
 use super::query::template::Template;
 use super::{Command, Store};
 use tribune_types::PreparedQuery;
 
-/// Applies those entries that are commands, one after the other, and takes the state through a snapshot.
+/// Applies the entries that decode as commands, then round-trips the state through a snapshot.
 pub fn commands(entries: &[&[u8]]) {
     let store = Store::new();
     for (index, entry) in (1..).zip(entries) {
         let Ok(command) = Command::decode(entry) else { continue };
-        let bytes = command.encode().expect("what was read can be written");
-        let again = Command::decode(&bytes).expect("what was encoded is read");
-        assert_eq!(again.encode(), Ok(bytes), "a command changes on its way");
+        let bytes = command.encode().expect("a decoded command encodes");
+        let again = Command::decode(&bytes).expect("an encoded command decodes");
+        assert_eq!(again.encode(), Ok(bytes), "a command does not round-trip");
         store.apply(&[(index, command)]);
     }
     let written = state_of(&store);
     let restored = Store::new();
-    restored.restore(&mut &written[..]).expect("what was written is restored");
-    assert_eq!(state_of(&restored), written, "a snapshot changes on its way");
+    restored.restore(&mut &written[..]).expect("a written snapshot restores");
+    assert_eq!(state_of(&restored), written, "a snapshot does not round-trip");
 }
 
 fn state_of(store: &Store) -> Vec<u8> {
     let mut state = Vec::new();
-    store.snapshot().write_to(&mut state).expect("memory takes everything");
+    store.snapshot().write_to(&mut state).expect("writing to memory cannot fail");
     state
 }
 
-/// Restores the records of a snapshot, and what that wrote once more.
+/// Restores a snapshot and checks that the resulting state round-trips.
 pub fn restore(state: &[u8]) {
     let store = Store::new();
     if store.restore(&mut &state[..]).is_ok() {
         let written = state_of(&store);
         let again = Store::new();
-        again.restore(&mut &written[..]).expect("what was written is restored");
-        assert_eq!(state_of(&again), written, "a snapshot changes on its way");
+        again.restore(&mut &written[..]).expect("a written snapshot restores");
+        assert_eq!(state_of(&again), written, "a snapshot does not round-trip");
     }
 }
 

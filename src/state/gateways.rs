@@ -1,4 +1,5 @@
-//! What is behind gateways, and what proxies say of the services that they call (`spec/mesh.md` 14, `spec/http-api.md` 3.15).
+//! Gateway-to-service mappings and the inputs of the service topology (`spec/mesh.md` 14,
+//! `spec/http-api.md` 3.15).
 
 use super::catalog::MetaFilter;
 use super::index::Table;
@@ -16,11 +17,11 @@ use tribune_types::mesh::GatewayService;
 use tribune_types::service::{CONNECT_PROXY, CONSUL_SERVICE, ConnectProxyConfig};
 use tribune_types::{CheckServiceNode, Index, NodeService};
 
-/// Tables that say which services there are, what they speak, and what gateways name.
+/// Tables that determine which services exist, their protocols, and which of them gateways link to.
 const NEIGHBOURS: [Table; 3] = [Table::Services, Table::ConfigEntries, Table::GatewayServices];
 
 impl Tables {
-    /// Names of the services of a kind, each once.
+    /// Returns the distinct names of the services of a kind.
     fn names_of_kind(&self, kind: &str) -> Vec<String> {
         let mut names: Vec<String> = Vec::new();
         for slot in self.services_by_kind.iter_prefix(&join(&[kind])) {
@@ -31,18 +32,18 @@ impl Tables {
         names
     }
 
-    /// Names of the services that terminating gateways mean when they name all.
+    /// Returns the services that a terminating gateway's wildcard expands to.
     pub fn outside(&self) -> Vec<String> {
         Seen::new(self).all_behind(Kind::TerminatingGateway)
     }
 
-    /// Something answers for the service in the mesh.
+    /// Returns whether the service has a mesh-capable endpoint.
     pub fn has_endpoint(&self, name: &str) -> bool {
         self.services_by_connect.iter_prefix(&join(&[name])).next().is_some()
     }
 }
 
-/// The catalog as gateways see it, with a note whether they looked.
+/// A catalog view for gateways that records whether it was read.
 struct Seen<'a> {
     tables: &'a Tables,
     asked: Cell<bool>,
@@ -66,7 +67,8 @@ impl Catalog for Seen<'_> {
         names
     }
 
-    /// Services of the mesh are behind ways in, and those that are reached without it behind ways out.
+    /// Ingress wildcards match mesh services; terminating wildcards match services that are not
+    /// mesh-native.
     fn is_behind(&self, gateway: Kind, service: &str) -> bool {
         let mut instances = self.tables().services_by_kind.iter_prefix(&join(&["", service]));
         let is_known = match gateway {
@@ -81,23 +83,23 @@ impl Catalog for Seen<'_> {
     }
 }
 
-/// Gateways of a kind that a service is behind.
+/// The gateways of one kind that link to a service.
 pub struct Leading {
     kind: Kind,
     names: Vec<String>,
-    /// Index of the last change of what they are, and of their instances.
+    /// Index of the last change to the set of gateways or their instances.
     pub index: Index,
 }
 
 impl Snapshot {
-    /// Gateways of a kind that a service is behind.
+    /// Returns the gateways of a kind that link to a service.
     pub(super) fn gateways_of(&self, ws: &mut WatchSet, kind: Kind, service: &str) -> Leading {
         let (tables, seen) = (self.tables(), Seen::new(self.tables()));
         let names = self.ask_entries(ws, |entries| gateways::of_service(entries, &seen, kind, service));
         ws.depend_tables(&[Table::GatewayServices]);
         let mut index = tables.indexes.table(Table::GatewayServices);
         if seen.asked.get() {
-            // one of them names all services
+            // One of the gateways has a wildcard.
             ws.watch(Space::ServiceRows, lower(service).as_bytes());
             ws.watch(Space::ConnectRows, lower(service).as_bytes());
             ws.depend_tables(&NEIGHBOURS);
@@ -110,7 +112,7 @@ impl Snapshot {
         Leading { kind, names, index }
     }
 
-    /// The instances of these gateways.
+    /// Iterates over the instances of these gateways.
     pub(super) fn instances_of<'a>(
         &'a self,
         gateways: &'a Leading,
@@ -120,7 +122,8 @@ impl Snapshot {
         found.filter(|slot| slot.value.kind == gateways.kind.name())
     }
 
-    /// Instances of the gateways of a kind that a service is behind, with their nodes and checks.
+    /// Returns the instances, with nodes and checks, of the gateways of a kind that link to a
+    /// service.
     pub fn gateway_nodes(
         &self,
         ws: &mut WatchSet,
@@ -132,7 +135,7 @@ impl Snapshot {
         (gateways.index, self.with_checks(self.instances_of(&gateways), 1, &[], meta))
     }
 
-    /// The services behind a gateway, or behind all of them.
+    /// Returns the services linked to a gateway, or to any gateway if `gateway` is `None`.
     pub fn gateway_services(&self, ws: &mut WatchSet, gateway: Option<&str>) -> (Index, Vec<GatewayService>) {
         let seen = Seen::new(self.tables());
         let rows = self.ask_entries(ws, |entries| match gateway {
@@ -144,7 +147,7 @@ impl Snapshot {
         (self.tables().indexes.max(tables), rows)
     }
 
-    /// What the catalog says of neighbours in the mesh.
+    /// Returns the catalog data from which upstreams and downstreams are computed.
     pub fn callers(&self, ws: &mut WatchSet) -> (Index, Callers) {
         let tables = self.tables();
         let caller = |proxy: &ConnectProxyConfig| {
@@ -169,7 +172,7 @@ impl Snapshot {
         (tables.indexes.max(&NEIGHBOURS), callers)
     }
 
-    /// Names of the services of a kind; the empty one is that of all that are no proxies.
+    /// Returns the names of the services of a kind. The empty kind selects typical services.
     pub fn names_of_kind(&self, ws: &mut WatchSet, kind: &str) -> (Index, Vec<String>) {
         ws.watch_table(Table::Services);
         (self.tables().indexes.table(Table::Services), self.tables().names_of_kind(kind))

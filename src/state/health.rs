@@ -1,4 +1,5 @@
-//! Health queries: checks, and instances with the checks that decide about them (`spec/semantics.md` 3).
+//! Health queries: checks, and service instances with the checks that determine their health
+//! (`spec/semantics.md` 3).
 
 use super::catalog::{MetaFilter, has_meta, has_tags};
 use super::index::Table;
@@ -13,17 +14,17 @@ use tribune_mesh::Kind;
 use tribune_types::requests::NodeInfo;
 use tribune_types::{CheckServiceNode, HealthCheck, Index, Node, NodeService};
 
-/// Tables behind everything that shows nodes, instances and checks together.
+/// Tables that queries joining nodes, instances and checks depend on.
 const HEALTH: [Table; 3] = [Table::Checks, Table::Services, Table::Nodes];
 
-/// The same, and what a missing service reports.
+/// Tables that a health query for a missing service depends on.
 const MISSING: [Table; 4] = [Table::Checks, Table::Services, Table::Nodes, Table::ServiceLastExtinction];
 
 /// More distinct proxy names than this are watched as whole tables.
 const MAX_NAMES: usize = 64;
 
 impl Snapshot {
-    /// Checks in a state; `any` is all of them.
+    /// Returns the checks in a state. The state `any` matches all checks.
     pub fn checks_in_state(&self, ws: &mut WatchSet, state: &str, meta: &MetaFilter) -> (Index, Vec<Arc<HealthCheck>>) {
         let tables = self.tables();
         let rows = if state == "any" {
@@ -41,7 +42,8 @@ impl Snapshot {
         (tables.indexes.max(&[Table::Checks, Table::Nodes]), rows)
     }
 
-    /// Checks under a key prefix whose node, `skip` parts behind the start of the key, has the metadata.
+    /// Returns the checks under a key prefix whose node matches `meta`. The node name follows
+    /// `skip` key parts.
     fn with_meta(
         &self,
         rows: &Rows<Arc<HealthCheck>>,
@@ -55,7 +57,7 @@ impl Snapshot {
             .collect()
     }
 
-    /// Checks of a node and of everything on it, by check id.
+    /// Returns the checks of a node and its services, sorted by check ID.
     pub fn node_checks(&self, ws: &mut WatchSet, node: &str) -> (Index, Vec<Arc<HealthCheck>>) {
         ws.watch(Space::NodeChecks, lower(node).as_bytes());
         ws.depend_tables(&[Table::Checks]);
@@ -63,7 +65,7 @@ impl Snapshot {
         (self.tables().indexes.table(Table::Checks), rows)
     }
 
-    /// Checks of all instances of a service, by node and check id.
+    /// Returns the checks of all instances of a service, sorted by node and check ID.
     pub fn service_checks(&self, ws: &mut WatchSet, name: &str, meta: &MetaFilter) -> (Index, Vec<Arc<HealthCheck>>) {
         let tables = self.tables();
         let rows = self.with_meta(&tables.checks_by_service, &join(&[name]), 1, meta);
@@ -79,7 +81,7 @@ impl Snapshot {
         (tables.service_index(&name, true, &HEALTH), rows)
     }
 
-    /// Instances of a service with their nodes and all checks that decide their health.
+    /// Returns a service's instances with their nodes and all checks that determine their health.
     pub fn check_service_nodes(
         &self,
         ws: &mut WatchSet,
@@ -100,8 +102,8 @@ impl Snapshot {
         (tables.service_index(&name, exists, &HEALTH), rows)
     }
 
-    /// The same for the mesh-capable endpoints of a service, and for gateways that lead to it: the index is the highest of the names
-    /// they are registered under.
+    /// Returns a service's mesh-capable endpoints and terminating gateways with their nodes and
+    /// checks. The index is the highest among the service names that they are registered under.
     pub fn connect_check_service_nodes(
         &self,
         ws: &mut WatchSet,
@@ -136,7 +138,7 @@ impl Snapshot {
         (index.max(gateways.index), rows)
     }
 
-    /// All instances, or all of one kind, with nodes and checks.
+    /// Returns all instances, or those of one kind, with nodes and checks.
     pub fn service_dump(&self, ws: &mut WatchSet, kind: Option<&str>) -> (Index, Vec<CheckServiceNode>) {
         let tables = self.tables();
         let none = MetaFilter::new();
@@ -151,7 +153,7 @@ impl Snapshot {
         (tables.indexes.named(&index_name("service_kind.", &name)).unwrap_or(0), rows)
     }
 
-    /// Joins instances with nodes and checks; the node stands behind `skip` parts of their keys.
+    /// Joins instances with their nodes and checks. The node name follows `skip` key parts.
     pub(super) fn with_checks<'a>(
         &'a self,
         slots: impl Iterator<Item = &'a Slot<Arc<NodeService>>>,
@@ -161,7 +163,7 @@ impl Snapshot {
     ) -> Vec<CheckServiceNode> {
         let tables = self.tables();
         let mut rows = Vec::new();
-        // Instances of one node follow each other: its own checks are looked up once.
+        // Instances of one node are adjacent, so its node checks are looked up once.
         let mut last: Option<(&Arc<Node>, Vec<Arc<HealthCheck>>)> = None;
         for slot in slots.filter(|slot| has_tags(&slot.value, tags)) {
             let node = tables.node_of(slot, skip);
@@ -193,7 +195,7 @@ impl Snapshot {
         }
     }
 
-    /// A node with everything on it.
+    /// Returns a node with its services and checks.
     pub fn node_info(&self, ws: &mut WatchSet, node: &str) -> (Index, Option<NodeInfo>) {
         let name = lower(node);
         ws.watch(Space::Node, name.as_bytes());
@@ -202,7 +204,7 @@ impl Snapshot {
         (self.tables().indexes.max(&HEALTH), self.tables().node(node).map(|node| self.info(node)))
     }
 
-    /// All nodes with everything on them, by name.
+    /// Returns all nodes with their services and checks, sorted by name.
     pub fn node_dump(&self, ws: &mut WatchSet) -> (Index, Vec<NodeInfo>) {
         HEALTH.into_iter().for_each(|table| ws.watch_table(table));
         let nodes = self.tables().nodes.iter();

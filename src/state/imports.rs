@@ -1,6 +1,6 @@
-//! What other clusters let this one use. Each of them has a catalog of its own, with the tables, rules and queries of the local
-//! one: whatever a peer sends, it cannot reach a row that is not its own. Only virtual addresses are shared, because a machine has
-//! one range of them.
+//! Services imported from cluster peers. Each peer has a separate catalog with the same tables,
+//! rules and queries as the local one, so a peer can never modify rows that are not its own. Only
+//! virtual IPs are shared, because a host has a single range for them.
 
 use super::index::{Indexes, Table};
 use super::key::join;
@@ -15,7 +15,7 @@ use tribune_types::name::{folded, is_same};
 use tribune_types::{CheckServiceNode, HealthCheck, Node};
 
 impl Writer {
-    /// Makes a change in the catalog of a peer, by the means of the local one.
+    /// Runs `change` with a peer's catalog swapped in for the local one.
     pub fn in_catalog_of<T>(&mut self, peer: &str, change: impl FnOnce(&mut Writer) -> T) -> T {
         let key = join(&[peer]);
         let kept = self.tables.peerings.catalogs.get(&key);
@@ -33,7 +33,8 @@ impl Writer {
         done
     }
 
-    /// Has a service of a peer consist of these instances alone. For a peering that is gone nothing happens.
+    /// Replaces the instances of an imported service. Does nothing if the peering is gone or
+    /// inactive.
     pub fn import(&mut self, request: &ImportRequest) -> Result<Outcome, String> {
         let Some(peering) = self.tables.peerings.rows.iter().find(|slot| slot.value.id == request.peer_id) else {
             return Ok(Outcome::Done);
@@ -55,7 +56,7 @@ impl Writer {
         for instance in instances {
             let (node, id) = (&instance.node.node, &instance.service.id);
             if !is_same(&instance.service.service, service) {
-                return Err(format!("an instance of {:?} among those of {service:?}", instance.service.service));
+                return Err(format!("instance of service {:?} found in the update for service {service:?}", instance.service.service));
             }
             kept.insert((folded(node).into_owned(), folded(id).into_owned()));
             let identity = (node, &instance.node.id);
@@ -86,13 +87,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Nodes and ids of the instances of a service.
+    /// Returns the node name and instance ID of each instance of a service.
     fn places_of(&self, service: &str) -> Vec<(String, String)> {
         let rows = self.tables.services_by_name.iter_prefix(&join(&[service]));
         rows.map(|slot| (self.tables.node_of(slot, 1).node.clone(), slot.value.id.clone())).collect()
     }
 
-    /// Removes all that was imported from a peer, and wakes who waits for it.
+    /// Deletes everything imported from a peer and wakes its watchers.
     pub fn clear_catalog(&mut self, peer: &str) {
         if !self.tables.peerings.catalogs.contains(&join(&[peer])) {
             return;
@@ -105,8 +106,9 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// What a peer lets this cluster use, as a state of its own. That of an unknown peer is empty, and as old as the last change of
-    /// a peering: who waited for something of a peer that is gone hears of it.
+    /// Returns a peer's imported catalog as a separate snapshot. An unknown peer's catalog is empty
+    /// and has the index of the last peering change, so blocking queries return when a peer is
+    /// deleted.
     pub fn of_peer(&self, ws: &mut WatchSet, peer: &str) -> Snapshot {
         ws.depend_tables(&[Table::Peerings]);
         // A catalog that never had a node leaves no trace in a snapshot. Ignore it, so that a restart does not change the index.
@@ -122,7 +124,7 @@ impl Snapshot {
         Snapshot::of(Arc::new(Tables { last_index: self.last_index(), indexes, ..Tables::default() }))
     }
 
-    /// Names of the services that a peer lets this cluster use, without the proxies through which they are reached.
+    /// Returns the names of the services imported from a peer, excluding their proxies.
     pub fn imported_services(&self, peer: &str) -> Vec<String> {
         let Some(slot) = self.tables().peerings.catalogs.get(&join(&[peer])) else { return Vec::new() };
         let mut names: Vec<String> = Vec::new();

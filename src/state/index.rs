@@ -1,10 +1,11 @@
-//! The `index` table: the raft index at which each thing last changed (`spec/semantics.md` 1.3, 2.3).
+//! The `index` table: the Raft index at which each table or named object last changed
+//! (`spec/semantics.md` 1.3, 2.3).
 
 use super::radix::{Slot, Tree};
 use std::collections::BTreeMap;
 use tribune_types::Index;
 
-/// Things with a table-wide index; each has a watch cell of its own.
+/// A table-wide index. Each has its own watch cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Table {
@@ -42,13 +43,13 @@ pub enum Table {
     AclBindingRules,
     /// Auth methods.
     AclAuthMethods,
-    /// Roots of the certificate authority.
+    /// CA roots.
     CaRoots,
-    /// What its built-in provider keeps.
+    /// State of the built-in CA provider.
     CaProviderStates,
     /// Last time a leaf was signed.
     CaLeafCerts,
-    /// Virtual addresses of services.
+    /// Virtual IPs of services.
     ServiceVirtualIps,
     /// Config entries.
     ConfigEntries,
@@ -56,13 +57,13 @@ pub enum Table {
     GatewayServices,
     /// Peerings with other clusters.
     Peerings,
-    /// Roots of other clusters.
+    /// Trust bundles of peers.
     TrustBundles,
-    /// Where the datacenters have their mesh gateways.
+    /// Federation states.
     FederationStates,
 }
 
-/// All of them, in the order of their numbers, with the key of their row.
+/// All tables in discriminant order, with their key in the index table.
 pub const TABLES: [(Table, &str); 26] = [
     (Table::Nodes, "nodes"),
     (Table::Services, "services"),
@@ -92,7 +93,8 @@ pub const TABLES: [(Table, &str); 26] = [
     (Table::FederationStates, "federation-states"),
 ];
 
-/// The rows of the `index` table. The fixed ones are plain numbers, because every write moves some.
+/// The rows of the `index` table. Table indexes are kept in an array because every write advances
+/// some of them.
 #[derive(Clone, Default)]
 pub struct Indexes {
     fixed: [Index; TABLES.len()],
@@ -100,41 +102,42 @@ pub struct Indexes {
 }
 
 impl Indexes {
-    /// Index of a table; 0 when it never changed.
+    /// Returns a table's index, or 0 if it never changed.
     pub fn table(&self, table: Table) -> Index {
         self.fixed[table as usize]
     }
 
-    /// The highest of some tables' indexes.
+    /// Returns the highest index among `tables`.
     pub fn max(&self, tables: &[Table]) -> Index {
         tables.iter().map(|table| self.table(*table)).max().unwrap_or(0)
     }
 
-    /// Index of a named thing such as `service.web`.
+    /// Returns the index of a named object such as `service.web`.
     pub fn named(&self, name: &[u8]) -> Option<Index> {
         self.named.get(name).map(|slot| slot.value)
     }
 
-    /// A table changed. Indexes never go down, so that rows of a snapshot can come in any order.
+    /// Advances a table's index. Indexes never decrease, so snapshot rows can be restored in any
+    /// order.
     pub fn set_table(&mut self, table: Table, index: Index) {
         let slot = &mut self.fixed[table as usize];
         *slot = index.max(*slot);
     }
 
-    /// A named thing changed.
+    /// Advances the index of a named object.
     pub fn set_named(&mut self, name: &[u8], index: Index) {
         if self.named(name).is_none_or(|known| known < index) {
             self.named.insert(Slot::new(name, index));
         }
     }
 
-    /// A named thing is gone.
+    /// Removes the index of a named object.
     pub fn remove_named(&mut self, name: &[u8]) {
         self.named.remove(name);
     }
 
-    /// Sets the rows of a snapshot exactly; what they do not name stays as the tables' rows made it. Rows of local objects
-    /// under the local peer's prefix are those objects' own.
+    /// Overwrites indexes with a snapshot's rows; others keep the values derived from the restored
+    /// tables. Rows with the local peer's prefix are merged with their unprefixed counterparts.
     pub fn restore(&mut self, rows: impl IntoIterator<Item = (String, Index)>) {
         let mut exact: BTreeMap<String, Index> = BTreeMap::new();
         for (name, index) in rows {
@@ -142,7 +145,7 @@ impl Indexes {
             let slot = exact.entry(name.strip_prefix(LOCAL_PEER).unwrap_or(&name).into()).or_default();
             *slot = index.max(*slot);
         }
-        // an index of 0 says nothing
+        // An index of 0 means unset.
         for (name, index) in exact.into_iter().filter(|(_, index)| *index > 0) {
             match TABLES.iter().find(|(_, known)| *known == name) {
                 Some((table, _)) => self.fixed[*table as usize] = index,
@@ -151,7 +154,8 @@ impl Indexes {
         }
     }
 
-    /// All rows by name. Those of catalog objects stand twice, since newer versions keep them under the local peer's prefix.
+    /// Returns all rows sorted by name. Catalog rows appear twice, because newer Consul versions
+    /// store them under the local peer's prefix.
     pub fn rows(&self) -> Vec<(String, Index)> {
         let fixed = TABLES.iter().map(|(table, name)| (name.to_string(), self.table(*table)));
         let named = self
@@ -165,17 +169,18 @@ impl Indexes {
         rows
     }
 
-    /// The rows of the catalog of a peer, under its prefix.
+    /// Returns the catalog rows under a peer's prefix.
     pub fn rows_of_peer(&self, peer: &str) -> impl Iterator<Item = (String, Index)> {
         let rows = self.rows().into_iter().filter(|(name, _)| is_catalog(name));
         rows.map(move |(name, index)| (format!("peer.{peer}:{name}"), index))
     }
 }
 
-/// Prefix under which newer versions keep the indexes of local catalog objects.
+/// Prefix under which newer Consul versions store the indexes of local catalog objects.
 const LOCAL_PEER: &str = "peer.~:";
 
-/// The peer whose catalog a row of the index table belongs to, and the row's name there; none for what is local.
+/// Splits an index row's name into the peer and the name within its catalog. Returns `None` for
+/// local rows.
 pub fn of_peer(name: &str) -> Option<(&str, &str)> {
     if name.starts_with(LOCAL_PEER) {
         return None;

@@ -1,4 +1,5 @@
-//! Changes of single sources of `service-intentions` (`spec/mesh.md` 8.4).
+//! Intention mutations: changes to single sources of a `service-intentions` entry (`spec/mesh.md`
+//! 8.4).
 
 use super::config_entries::Change;
 use super::tables::{Tables, Writer};
@@ -47,7 +48,7 @@ impl Tables {
         Ok(Some(Change::Set(entry)))
     }
 
-    /// The entry with the source of this id.
+    /// Returns the entry that contains the source with this legacy ID.
     fn entry_with(&self, id: &str, what: &str) -> Result<ServiceIntentions, String> {
         let has = |entry: &&ServiceIntentions| entry.sources.iter().any(|source| source.legacy_id == id);
         let entries = self.of_kind(Kind::ServiceIntentions);
@@ -65,7 +66,7 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    /// Takes an intention of a snapshot from before there were entries for them.
+    /// Migrates a legacy intention from a snapshot into its config entry.
     pub fn put_old_intention(&mut self, row: &Intention) {
         let stored = self.tables.named(Kind::ServiceIntentions, &row.destination_name);
         let stored = stored.as_deref().and_then(ServiceIntentions::of).cloned();
@@ -85,7 +86,7 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// The intention with an id.
+    /// Returns the intention with this ID.
     pub fn intention(&self, ws: &mut WatchSet, id: &str) -> (Index, Option<Intention>) {
         self.with_config_entries(ws, |entries| intention::with_id(entries, id))
     }

@@ -1,18 +1,20 @@
-//! Keys of tables and indexes: parts lower-cased, each ended by a NUL, so that a leading part is a prefix of the whole.
+//! Composite keys of tables and indexes. Each part is lowercased and NUL-terminated, so leading
+//! parts form a prefix of the key.
 
 use smallvec::SmallVec;
-/// Lower case, as all catalog names are compared.
+/// Lowercases a name. Catalog names are case-insensitive.
 pub use tribune_types::name::folded as lower;
 
 /// A key under construction; rarely long enough for the heap.
 pub type Key = SmallVec<[u8; 96]>;
 
-/// A composite key. Bytes 0 and 1 inside a part are escaped, so that no name can imitate the end of a part.
+/// Builds a composite key. Bytes 0 and 1 inside a part are escaped, so a name cannot forge a
+/// terminator.
 pub fn join(parts: &[&str]) -> Key {
     let mut key = Key::new();
     for part in parts {
         let part = lower(part);
-        // nearly no name has anything to escape
+        // Fast path: almost no name needs escaping.
         if part.bytes().all(|byte| byte > 1) {
             key.extend_from_slice(part.as_bytes());
         } else {
@@ -27,7 +29,8 @@ pub fn join(parts: &[&str]) -> Key {
     key
 }
 
-/// The parts of a composite key, each with its end mark: a part is itself a key or the start of one.
+/// Splits a composite key into parts. Each keeps its terminator, so it is a valid key or key
+/// prefix.
 pub fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.split_inclusive(|byte| *byte == 0)
 }

@@ -17,26 +17,26 @@ impl Entry for Arc<DirEntry> {
     }
 }
 
-/// Equality that decides whether an entry is written (`spec/semantics.md` 2.2).
+/// Returns whether a write would leave the entry unchanged (`spec/semantics.md` 2.2).
 fn is_same(a: &DirEntry, b: &DirEntry) -> bool {
     a.lock_index == b.lock_index && a.key == b.key && a.flags == b.flags && a.value == b.value && a.session == b.session
 }
 
-/// Key of `kvs_by_session`: the session, then the key as it is.
+/// Builds a key of `kvs_by_session`: the session ID, then the verbatim KV key.
 fn held_key(session: &str, key: &str) -> super::key::Key {
     let mut held = join(&[session]);
     held.extend_from_slice(key.as_bytes());
     held
 }
 
-/// A copy that owns exactly its bytes, whatever buffer the request came in.
+/// Copies an entry so that it does not keep the request's buffer alive.
 fn compact(entry: &DirEntry) -> DirEntry {
     let value = Blob(Bytes::copy_from_slice(&entry.value.0));
     DirEntry { key: entry.key.clone(), value, session: entry.session.clone(), ..*entry }
 }
 
 impl Tables {
-    /// The entry of a key.
+    /// Returns the entry for a key.
     pub fn entry(&self, key: &str) -> Option<&Arc<DirEntry>> {
         self.kvs.get(key.as_bytes())
     }
@@ -68,7 +68,7 @@ impl Writer {
         done.map(Outcome::Bool)
     }
 
-    /// Writes a key; the holder stays. Returns the stored row.
+    /// Writes a key without changing its lock holder. Returns the stored row.
     pub fn kv_set(&mut self, entry: &DirEntry) -> Arc<DirEntry> {
         let mut row = compact(entry);
         row.session = self.tables.entry(&entry.key).map(|old| old.session.clone()).unwrap_or_default();
@@ -86,7 +86,7 @@ impl Writer {
         self.put_entry(row)
     }
 
-    /// Stores a row as it is.
+    /// Stores an entry unchanged.
     pub fn put_entry(&mut self, row: DirEntry) -> Arc<DirEntry> {
         let row = Arc::new(row);
         let old = self.tables.kvs.insert(row.clone());
@@ -104,7 +104,8 @@ impl Writer {
         row
     }
 
-    /// Writes if the index matches: 0 wants no row, anything else a row with that ModifyIndex.
+    /// Check-and-set: writes if ModifyIndex matches the stored row, where 0 requires that there is
+    /// none.
     pub fn kv_cas(&mut self, entry: &DirEntry) -> Option<Arc<DirEntry>> {
         let stored = self.tables.entry(&entry.key).map(|row| row.modify_index);
         if !super::nodes::cas_matches(stored, entry.modify_index) {
@@ -145,7 +146,7 @@ impl Writer {
         Ok(Some(self.kv_store(row)))
     }
 
-    /// Removes a key and leaves a tombstone; an absent one is fine.
+    /// Deletes a key and leaves a tombstone. A missing key is ignored.
     pub fn kv_delete(&mut self, key: &str) {
         let Some(row) = self.tables.kvs.remove(key.as_bytes()) else { return };
         self.unlink_entry(&row);
@@ -160,7 +161,7 @@ impl Writer {
         }
     }
 
-    /// Removes a key if its index matches. True also when the key is absent.
+    /// Deletes a key if its modify index matches. Also returns `true` if the key does not exist.
     pub fn kv_delete_cas(&mut self, key: &str, index: Index) -> bool {
         let matches = self.tables.entry(key).is_none_or(|row| row.modify_index == index);
         if matches {
@@ -191,7 +192,8 @@ impl Writer {
         self.move_table(Table::Tombstones);
     }
 
-    /// Removes tombstones with an index up to `index`. Moves no index, but listings may change theirs.
+    /// Removes tombstones up to `index`. No table index advances, but the index of a listing may
+    /// change.
     pub fn reap_tombstones(&mut self, index: Index) {
         let old: Vec<_> = self.tables.tombstones.iter().filter(|slot| slot.value <= index).cloned().collect();
         for slot in old {
@@ -200,14 +202,14 @@ impl Writer {
         }
     }
 
-    /// Keys that a session holds.
+    /// Returns the keys that a session holds.
     pub fn held_by(&self, session: &str) -> Vec<Arc<DirEntry>> {
         let start = join(&[session]);
         let keys = self.tables.kvs_by_session.iter_prefix(&start).map(|slot| &slot.key()[start.len()..]);
         keys.filter_map(|key| self.tables.kvs.get(key)).cloned().collect()
     }
 
-    /// The session of a held key ended: the lock is released, or the key deleted.
+    /// Releases the lock on a key, or deletes the key, after its session was invalidated.
     pub fn kv_session_ended(&mut self, row: &DirEntry, delete: bool) {
         if delete {
             self.kv_delete(&row.key);
@@ -217,12 +219,12 @@ impl Writer {
     }
 }
 
-/// The wire name of an operation.
+/// Returns the wire name of an operation.
 pub fn verb(op: KvOp) -> String {
     serde_json::to_value(op).ok().and_then(|name| name.as_str().map(String::from)).unwrap_or_default()
 }
 
-/// A key without its value.
+/// Describes an entry without its value.
 fn described(row: &DirEntry) -> KeyDescription {
     KeyDescription {
         key: row.key.clone(),
@@ -234,7 +236,7 @@ fn described(row: &DirEntry) -> KeyDescription {
     }
 }
 
-/// Highest tombstone index of keys under a prefix.
+/// Returns the highest tombstone index under a prefix.
 fn tombstone_index(tombstones: &Rows<Index>, prefix: &[u8]) -> Index {
     tombstones.iter_prefix(prefix).map(|slot| slot.value).max().unwrap_or(0)
 }
@@ -242,7 +244,7 @@ fn tombstone_index(tombstones: &Rows<Index>, prefix: &[u8]) -> Index {
 const KV_TABLES: [Table; 2] = [Table::Kvs, Table::Tombstones];
 
 impl Snapshot {
-    /// The entry of a key. An absent one has the index of the tables.
+    /// Returns the entry for a key. A missing key gets the index of the KV tables.
     pub fn kv_get(&self, ws: &mut WatchSet, key: &str) -> (Index, Option<Arc<DirEntry>>) {
         ws.watch(Space::Kv, key.as_bytes());
         match self.tables().entry(key) {
@@ -254,11 +256,11 @@ impl Snapshot {
         }
     }
 
-    /// Index of a listing (`spec/semantics.md` 3): the highest of its rows and tombstones; with neither, and for the empty
-    /// prefix, that of the tables.
+    /// Returns the index of a listing (`spec/semantics.md` 3): the highest among its rows and
+    /// tombstones. With neither, or for the empty prefix, it is the index of the KV tables.
     ///
-    /// A prefix without keys also wakes for what changes in the nearest branch of the tree that has some: clients that ask for
-    /// one folder after the other, most of them empty, learn of a change in any of them that way.
+    /// A prefix without keys also watches the nearest branch of the tree that has keys. That way,
+    /// clients that query a series of mostly empty directories notice a change in any of them.
     fn kv_list_index(&self, ws: &mut WatchSet, prefix: &str, rows: Index) -> Index {
         ws.watch(Space::KvPrefix, prefix.as_bytes());
         if rows == 0 {
@@ -276,21 +278,23 @@ impl Snapshot {
         self.tables().indexes.max(&KV_TABLES)
     }
 
-    /// The index of all keys; it moves with every change of one, whichever it is.
+    /// Returns the index of the whole KV store, which advances with any change to a key.
     pub fn keys_index(&self, ws: &mut WatchSet) -> Index {
         self.kv_list_index(ws, "", 0)
     }
 
-    /// The entries under a prefix, in key order.
+    /// Returns the entries under a prefix, in key order.
     pub fn kv_list(&self, ws: &mut WatchSet, prefix: &str) -> (Index, Vec<Arc<DirEntry>>) {
         let rows: Vec<_> = self.tables().kvs.iter_prefix(prefix.as_bytes()).cloned().collect();
         let highest = rows.iter().map(|row| row.modify_index).max().unwrap_or(0);
         (self.kv_list_index(ws, prefix, highest), rows)
     }
 
-    /// Key names under a prefix; with a separator cut after its first occurrence behind the prefix.
+    /// Returns the key names under a prefix, truncated after the first `separator` that follows the
+    /// prefix.
     ///
-    /// Only keys that `may_see` lets pass count: a name that stands for several keys is there when one of them may be seen.
+    /// Keys are filtered by `may_see`. A truncated name is listed if at least one key under it is
+    /// visible.
     pub fn kv_keys(
         &self,
         ws: &mut WatchSet,
@@ -307,7 +311,8 @@ impl Snapshot {
         (index, names)
     }
 
-    /// Calls `each` with the entries under a prefix, in key order, and their names up to the first separator behind it.
+    /// Calls `each` for the entries under a prefix, in key order, with the key truncated after the
+    /// next separator.
     fn kv_folded(
         &self,
         ws: &mut WatchSet,
@@ -328,8 +333,8 @@ impl Snapshot {
         self.kv_list_index(ws, prefix, highest)
     }
 
-    /// What there is to say about keys under a prefix without their values. Names that are cut at the separator stand for
-    /// all keys behind them that `may_see` lets pass.
+    /// Describes the keys under a prefix without their values. A name truncated at the separator
+    /// aggregates all keys under it that `may_see` allows.
     pub fn kv_describe(
         &self,
         ws: &mut WatchSet,
@@ -362,7 +367,7 @@ impl Snapshot {
         (index, found)
     }
 
-    /// The keys under a prefix that a session holds.
+    /// Returns the keys under a prefix that a session holds.
     pub fn kv_held(&self, ws: &mut WatchSet, session: &str, prefix: &str) -> (Index, Vec<KeyDescription>) {
         let start = held_key(session, prefix);
         let place = start.len() - prefix.len();
@@ -371,7 +376,7 @@ impl Snapshot {
         (self.keys_index(ws), held)
     }
 
-    /// Index of the last deletion of a key; a move of it wakes the leader's reaper.
+    /// Returns the index of the last key deletion. The leader's tombstone GC watches it.
     pub fn tombstone_index(&self, ws: &mut WatchSet) -> Index {
         ws.watch_table(Table::Tombstones);
         self.tables().indexes.table(Table::Tombstones)

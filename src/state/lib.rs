@@ -1,29 +1,32 @@
-//! The state machine: tables, indexes, watches, snapshot records; one file per table.
+//! The replicated state store (the Raft FSM): tables, indexes, watches and snapshot records.
 //!
-//! A [`Store`] holds the current root of persistent maps. Applying a batch makes a new root and publishes it at once; readers
-//! take a [`Snapshot`] and keep it as long as they like. What a read touched is remembered in a [`WatchSet`]. The rules about
-//! indexes are API (`spec/semantics.md` 2 and 3). Nothing here knows of raft or tokens; applying is deterministic, and the only
-//! clock is that of the [lock delays](Store::lock_delay), which are no part of the state.
+//! A [`Store`] holds the current root of a set of persistent maps. Applying a batch of [`Command`]s
+//! builds a new root and publishes it atomically. Readers take a [`Snapshot`] and may keep it for
+//! as long as they like. A [`WatchSet`] records what a read depended on, which is the basis of
+//! blocking queries. The rules for indexes are API (`spec/semantics.md` 2 and 3).
 //!
-//! | file | what it holds |
+//! This crate knows nothing of Raft or of ACL enforcement. Applying is deterministic. The only
+//! clock is that of the [lock delays](Store::lock_delay), which are not replicated state.
+//!
+//! | module | contents |
 //! |---|---|
 //! | `store` | batches, publication, race-free reads |
 //! | `tables` | the root, and the writer that changes a private copy of it |
-//! | `nodes`, `services`, `checks`, `register` | catalog rows, their cascades and index moves |
+//! | `nodes`, `services`, `checks`, `register` | catalog rows, cascading deletes, index updates |
 //! | `kv`, `sessions`, `coordinates`, `system`, `txn` | the other tables, each with its queries |
 //! | `catalog`, `health`, `usage` | queries over several tables |
-//! | `index`, `watch` | what moved when, and who waits for it |
+//! | `index`, `watch` | modify indexes, and watches for blocking queries |
 //! | `query` | prepared queries and their templates |
 //! | `acl` | tokens, policies, roles, auth methods, binding rules |
-//! | `ca` | the certificate authority |
-//! | `virtual_ips`, `ways_out` | virtual addresses of mesh services, and of those behind terminating gateways |
-//! | `config_entries`, `intentions` | config entries of the mesh, and changes of single sources among them |
-//! | `gateways` | what is behind gateways, and what proxies say of the services that they call |
-//! | `peerings`, `imports` | other clusters, and what they let this one use |
-//! | `federation` | where the datacenters have their mesh gateways |
+//! | `ca` | the Connect CA |
+//! | `virtual_ips`, `gateway_vips` | virtual IPs in the mesh and behind terminating gateways |
+//! | `config_entries`, `intentions` | config entries and intention mutations |
+//! | `gateways` | gateway services and the inputs of the service topology |
+//! | `peerings`, `imports` | cluster peerings and imported services |
+//! | `federation` | federation states |
 //! | `cluster`, `hash` | the cluster version, and the hash that the replica check compares |
-//! | `command`, `records` | bytes of the log and of snapshots |
-//! | `radix`, `key`, `delays` | the persistent tree, composite keys, the clock of lock delays |
+//! | `command`, `records` | the encodings of log entries and snapshots |
+//! | `radix`, `key`, `delays` | the persistent radix tree, composite keys, lock delays |
 
 // This crate runs in the simulation; see clippy.toml.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]

@@ -10,22 +10,23 @@ use tribune_types::check::SERF_CHECK;
 use tribune_types::same::same_node;
 use tribune_types::{Index, Node, NodeService, RegisterRequest};
 
-/// A write names a node that is not registered.
+/// Error message for a write that names an unregistered node.
 pub const MISSING_NODE: &str = "Missing node registration";
 
 impl Tables {
-    /// A node by name.
+    /// Returns a node by name.
     pub fn node(&self, name: &str) -> Option<&Arc<Node>> {
         self.nodes.get(&join(&[name])).map(|slot| &slot.value)
     }
 
-    /// A node by its whole id.
+    /// Returns a node by its full ID.
     pub fn node_by_id(&self, id: &str) -> Option<&Arc<Node>> {
         let key = self.nodes_by_id.get(id_key(id).as_bytes())?;
         self.nodes.get(&key.value).map(|slot| &slot.value)
     }
 
-    /// The only node whose id starts with `prefix`; an odd last digit is ignored, fewer than two digits match nothing.
+    /// Returns the only node whose ID starts with `prefix`. An odd last digit is ignored; fewer
+    /// than two digits match nothing.
     pub fn node_by_id_prefix(&self, prefix: &str) -> Option<&Arc<Node>> {
         let digits = id_key(prefix);
         let digits = &digits.as_bytes()[..digits.len() & !1];
@@ -36,19 +37,19 @@ impl Tables {
         }
     }
 
-    /// Instances on a node, by id.
+    /// Iterates over a node's instances, sorted by ID.
     pub fn services_on(&self, node: &str) -> impl Iterator<Item = &Arc<NodeService>> {
         self.services.iter_prefix(&join(&[node])).map(|slot| &slot.value)
     }
 }
 
-/// A node id as the index has it: lower case, no hyphens.
+/// Normalizes a node ID for the index: lowercase, without hyphens.
 fn id_key(id: &str) -> String {
     lower(id).replace('-', "")
 }
 
 impl Writer {
-    /// True when a registration brings something new about its node.
+    /// Returns whether a registration would change its node.
     pub fn changes_node(&self, request: &RegisterRequest) -> bool {
         let Some(existing) = self.tables.node(&request.node) else { return true };
         if request.skip_node_update {
@@ -58,7 +59,7 @@ impl Writer {
         !same_node(existing, &wanted)
     }
 
-    /// Inserts or changes a node; the caller's indexes are ignored. Fails on a clash of names.
+    /// Inserts or updates a node, ignoring the caller's indexes. Fails on a name or ID conflict.
     pub fn ensure_node(&mut self, mut node: Node) -> Result<(), String> {
         node.peer_name.clone_from(&self.peer);
         let mut existing = None;
@@ -91,7 +92,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores a row as it is and moves the indexes that depend on it.
+    /// Stores a node unchanged and advances the indexes that depend on it.
     pub fn put_node(&mut self, node: Node) {
         let key = join(&[&node.node]);
         let node = Arc::new(node);
@@ -111,7 +112,8 @@ impl Writer {
         self.move_services_of(&node.node, true);
     }
 
-    /// Another row may hold the name only while its gossip health is not critical (`spec/semantics.md` 5.3).
+    /// Rejects a name that belongs to another node, unless that node is no longer alive in gossip
+    /// (`spec/semantics.md` 5.3).
     fn refuse_clash(&self, node: &Node, may_take_row_without_id: bool) -> Result<(), String> {
         let Some(other) = self.tables.node(&node.node).filter(|other| id_key(&other.id) != id_key(&node.id)) else {
             return Ok(());
@@ -128,8 +130,8 @@ impl Writer {
         Ok(())
     }
 
-    /// A node that gossip believes to be alive keeps its row: who brings its id under another name is a copy of its machine, and
-    /// no new name of it. (The reference deletes the row with all that is on the node.)
+    /// Rejects renaming a node that is alive in gossip: the same ID under another name indicates a
+    /// cloned machine. Consul instead deletes the old node with everything on it.
     fn refuse_copy(&self, node: &Node, owner: &Node) -> Result<(), String> {
         if lower(&owner.node) == lower(&node.node) || !self.is_alive(owner) {
             return Ok(());
@@ -137,13 +139,13 @@ impl Writer {
         Err(format!("Node ID {} belongs to node {} ({}), which is alive", node.id, owner.node, owner.address))
     }
 
-    /// Gossip vouches for the node; it knows nothing of external ones.
+    /// Returns whether the node has a non-critical `serfHealth` check. External nodes have none.
     fn is_alive(&self, node: &Node) -> bool {
         let health = self.tables.checks.get(&join(&[&node.node, SERF_CHECK]));
         health.is_some_and(|check| check.value.status != "critical")
     }
 
-    /// The node record or a node check changed: the health view of every service on the node did.
+    /// Advances the index of every service on a node after the node or a node check changed.
     pub fn move_services_of(&mut self, node: &str, rows: bool) {
         let mut seen: Vec<Arc<NodeService>> = Vec::new();
         for service in self.tables.services_on(node) {
@@ -159,7 +161,7 @@ impl Writer {
         }
     }
 
-    /// Removes a node and all that belongs to it; an unknown one is fine.
+    /// Deletes a node and everything that belongs to it. A missing node is ignored.
     pub fn delete_node(&mut self, name: &str) {
         let key = join(&[name]);
         let Some(node) = self.tables.nodes.get(&key).map(|slot| slot.value.clone()) else { return };
@@ -187,7 +189,8 @@ impl Writer {
         }
     }
 
-    /// Writes a node if `modify_index` matches the row (0: if there is none). False when it does not.
+    /// Writes a node if `modify_index` matches the stored row (0 if there is none). Returns whether
+    /// it matched.
     pub fn ensure_node_cas(&mut self, node: Node) -> Result<bool, String> {
         let stored = self.tables.node(&node.node).map(|row| row.modify_index);
         if !cas_matches(stored, node.modify_index) {
@@ -197,7 +200,8 @@ impl Writer {
     }
 }
 
-/// The compare of every catalog CAS: 0 wants no row, anything else a row with that index.
+/// The check-and-set comparison: 0 requires that there is no row, any other value a row with that
+/// index.
 pub fn cas_matches(stored: Option<Index>, wanted: Index) -> bool {
     match stored {
         None => wanted == 0,
@@ -205,7 +209,7 @@ pub fn cas_matches(stored: Option<Index>, wanted: Index) -> bool {
     }
 }
 
-/// The node part of a registration.
+/// Extracts the node from a registration.
 pub fn request_node(request: &RegisterRequest) -> Node {
     Node {
         id: request.id.clone(),
@@ -221,7 +225,7 @@ pub fn request_node(request: &RegisterRequest) -> Node {
     }
 }
 
-/// The node's part of a composite key whose parts before it number `skip`.
+/// Returns the node part of a composite key, which follows `skip` other parts.
 pub fn node_part<T: Clone>(slot: &Slot<T>, skip: usize) -> &[u8] {
     parts(slot.key()).nth(skip).expect("composite keys hold the node")
 }

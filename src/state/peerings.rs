@@ -1,4 +1,4 @@
-//! Peerings with other clusters, their secrets, and the roots of those clusters (`spec/mesh.md` 16).
+//! Cluster peerings, their secrets and the peers' trust bundles (`spec/mesh.md` 16).
 
 use super::index::Table;
 use super::key::join;
@@ -10,20 +10,20 @@ use tribune_peering::requests::{PeeringWrite, SecretsChange, SecretsOp};
 use tribune_peering::{Establishment, Peering, PeeringSecrets, PeeringState, StreamSecrets, TrustBundle};
 use tribune_types::{Error, Index};
 
-/// What is kept of other clusters.
+/// The cluster peering tables.
 #[derive(Clone, Default)]
 pub struct PeeringTables {
     /// Peerings by name.
     pub rows: Rows<Arc<Peering>>,
     /// Secrets by id of the peering.
     pub secrets: Rows<Arc<PeeringSecrets>>,
-    /// Roots by name of the peer.
+    /// Trust bundles by peer name.
     pub bundles: Rows<Arc<TrustBundle>>,
-    /// The catalog of each peer, as far as it lets this cluster see it.
+    /// The imported catalog of each peer.
     pub catalogs: Rows<Arc<Tables>>,
 }
 
-/// The refusal of a secret that is not, or no longer, the one that counts.
+/// Returns the error for a wrong or outdated secret.
 fn wrong(which: &str) -> Error {
     Error::denied(&format!("invalid peering {which} secret"))
 }
@@ -35,7 +35,7 @@ impl Tables {
 }
 
 impl Writer {
-    /// Stores a peering, with changed secrets, or neither.
+    /// Stores a peering together with any change to its secrets.
     pub fn write_peering(&mut self, request: &PeeringWrite) -> Result<Outcome, Error> {
         let mut row = request.peering.clone();
         if row.name.is_empty() || row.id.is_empty() {
@@ -67,13 +67,13 @@ impl Writer {
         }
     }
 
-    /// Stores a row as it is.
+    /// Stores a peering unchanged.
     pub fn put_peering(&mut self, row: Peering) {
         self.move_table(Table::Peerings);
         self.tables.peerings.rows.insert(Slot::new(&join(&[&row.name]), Arc::new(row)));
     }
 
-    /// Removes a peering with all that belongs to it; an unknown one is fine.
+    /// Deletes a peering and everything that belongs to it. A missing peering is ignored.
     pub fn delete_peering(&mut self, id: &str) -> Outcome {
         let Some(row) = self.tables.peering_with_id(id).cloned() else { return Outcome::Done };
         self.forget_peer(&row);
@@ -83,7 +83,7 @@ impl Writer {
         Outcome::Done
     }
 
-    /// The other cluster has ended the peering: the row stays, so that somebody sees it.
+    /// Marks a peering as terminated by the peer. The row is kept so that operators can see it.
     pub fn terminate_peering(&mut self, id: &str) -> Outcome {
         let Some(row) = self.tables.peering_with_id(id).filter(|row| row.is_active()).cloned() else {
             return Outcome::Done;
@@ -95,7 +95,7 @@ impl Writer {
         Outcome::Done
     }
 
-    /// Removes what came from a peer, and what opens connections to it.
+    /// Removes a peer's imported services, secrets and trust bundle.
     fn forget_peer(&mut self, row: &Peering) {
         self.clear_catalog(&row.name);
         self.tables.peerings.secrets.remove(&join(&[&row.id]));
@@ -107,7 +107,8 @@ impl Writer {
     /// Changes the secrets of a peering.
     ///
     /// # Errors
-    /// The secret that is to be replaced is another one, or was used before.
+    /// Returns an error if the peering is unknown, or if the presented secret is wrong or already
+    /// used.
     pub fn change_secrets(&mut self, change: &SecretsChange) -> Result<Outcome, Error> {
         let known = self.tables.peering_with_id(&change.peer_id).is_some_and(|row| row.is_active());
         if !known {
@@ -140,12 +141,12 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    /// Stores secrets as they are.
+    /// Stores secrets unchanged.
     pub fn put_peering_secrets(&mut self, row: PeeringSecrets) {
         self.tables.peerings.secrets.insert(Slot::new(&join(&[&row.peer_id]), Arc::new(row)));
     }
 
-    /// Takes up the roots of a peer, if it is still one.
+    /// Stores a peer's trust bundle if the peering is still active.
     pub fn set_trust_bundle(&mut self, bundle: &TrustBundle) -> Outcome {
         let peer = join(&[&bundle.peer_name]);
         if !self.tables.peerings.rows.get(&peer).is_some_and(|slot| slot.value.is_active()) {
@@ -157,7 +158,7 @@ impl Writer {
         Outcome::Done
     }
 
-    /// Stores roots as they are.
+    /// Stores a trust bundle unchanged.
     pub fn put_trust_bundle(&mut self, row: TrustBundle) {
         self.move_table(Table::TrustBundles);
         self.tables.peerings.bundles.insert(Slot::new(&join(&[&row.peer_name]), Arc::new(row)));
@@ -165,31 +166,31 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// All peerings by name.
+    /// Returns all peerings, sorted by name.
     pub fn peerings(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<Peering>>) {
         ws.watch_table(Table::Peerings);
         let rows = self.tables().peerings.rows.iter().map(|slot| slot.value.clone()).collect();
         (self.tables().indexes.table(Table::Peerings), rows)
     }
 
-    /// The peering with another cluster.
+    /// Returns a peering by peer name.
     pub fn peering(&self, ws: &mut WatchSet, name: &str) -> (Index, Option<Arc<Peering>>) {
         ws.watch_table(Table::Peerings);
         let row = self.tables().peerings.rows.get(&join(&[name])).map(|slot| slot.value.clone());
         (self.tables().indexes.table(Table::Peerings), row)
     }
 
-    /// A peering by its id in this cluster.
+    /// Returns a peering by its local ID.
     pub fn peering_with_id(&self, id: &str) -> Option<Arc<Peering>> {
         self.tables().peering_with_id(id).cloned()
     }
 
-    /// The secrets of a peering. They leave the servers for the other cluster only.
+    /// Returns the secrets of a peering. Servers disclose them only to the peer.
     pub fn peering_secrets(&self, id: &str) -> Option<Arc<PeeringSecrets>> {
         self.tables().peerings.secrets.get(&join(&[id])).map(|slot| slot.value.clone())
     }
 
-    /// The roots of other clusters, by name of the peer.
+    /// Returns the peers' trust bundles, sorted by peer name.
     pub fn trust_bundles(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<TrustBundle>>) {
         ws.watch_table(Table::TrustBundles);
         let rows = self.tables().peerings.bundles.iter().map(|slot| slot.value.clone()).collect();

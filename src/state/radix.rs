@@ -1,16 +1,17 @@
-//! A persistent radix tree: ordered by key bytes, cloned in O(1), changed in place where nothing else holds the nodes.
+//! A persistent radix tree, ordered by key bytes, with O(1) clones and copy-on-write updates.
 //!
-//! Entries know their own key, so a leaf is nothing but the entry inside its parent's edge list: no node, no copy of the key.
-//! A clone shares everything; the first change after it copies the nodes on the path, later changes of the same owner find
-//! them unshared and edit them in place. A batch of writes between two clones therefore pays one path copy per touched node.
-//! No operation recurses, so the depth that hostile keys can reach costs no stack.
+//! Entries contain their key, so a leaf is just the entry in its parent's edge list, with no node
+//! and no copy of the key. A clone shares all nodes. The first change after a clone copies the
+//! nodes on its path; later changes find them unshared and edit them in place. A batch of writes
+//! therefore copies each touched node once. No operation recurses, so malicious keys cannot
+//! overflow the stack.
 
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// What a tree holds: something cheap to clone that knows its key.
+/// A tree entry: cheap to clone, and able to return its key.
 pub trait Entry: Clone {
-    /// The key; the same for as long as the entry lives.
+    /// Returns the key, which must never change.
     fn key(&self) -> &[u8];
 }
 
@@ -23,7 +24,7 @@ pub struct Slot<T> {
 }
 
 impl<T> Slot<T> {
-    /// A row under a key.
+    /// Pairs a row with its key.
     pub fn new(key: &[u8], value: T) -> Self {
         Slot { key: key.into(), value }
     }
@@ -35,21 +36,22 @@ impl<T: Clone> Entry for Slot<T> {
     }
 }
 
-/// The tree.
+/// A persistent radix tree of entries.
 #[derive(Clone)]
 pub struct Tree<E> {
     root: Option<Edge<E>>,
     len: usize,
 }
 
-/// The way from a node to what is below it. `label` is the key byte behind the node's prefix (unused at the root).
+/// A link to a child. `label` is the key byte that follows the parent's prefix (unused at the
+/// root).
 #[derive(Clone)]
 enum Edge<E> {
     Leaf { label: u8, entry: E },
     Inner { label: u8, node: Arc<Inner<E>> },
 }
 
-/// A branching point: the entry whose key ends here, and two or more ways down (one suffices beside an entry).
+/// An inner node. It has at least two edges, or one edge and an entry whose key ends at this node.
 #[derive(Clone)]
 struct Inner<E> {
     prefix: SmallVec<[u8; 16]>,
@@ -89,7 +91,7 @@ impl<E: Entry> Inner<E> {
 
     fn add(&mut self, edge: Edge<E>) {
         if self.edges.len() == self.edges.capacity() {
-            // A quarter more, not the double: most nodes stop growing early.
+            // Grow by a quarter instead of doubling: most nodes stay small.
             self.edges.reserve_exact(1 + self.edges.len() / 4);
         }
         let at = self.find(edge.label()).expect_err("labels are unique in a node");
@@ -116,17 +118,17 @@ impl<E> Default for Tree<E> {
 }
 
 impl<E: Entry> Tree<E> {
-    /// Number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True without entries.
+    /// Returns whether the tree has no entries.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The entry under a key.
+    /// Returns the entry for a key.
     pub fn get(&self, key: &[u8]) -> Option<&E> {
         let mut edge = self.root.as_ref()?;
         let mut depth = 0;
@@ -143,7 +145,7 @@ impl<E: Entry> Tree<E> {
         }
     }
 
-    /// The entry with the longest key that `text` begins with.
+    /// Returns the entry with the longest key that is a prefix of `key`.
     pub fn longest_prefix(&self, text: &[u8]) -> Option<&E> {
         let (mut edge, mut depth, mut found) = (self.root.as_ref()?, 0, None);
         loop {
@@ -161,7 +163,7 @@ impl<E: Entry> Tree<E> {
         }
     }
 
-    /// How many of the first bytes of `text` some key begins with.
+    /// Returns the length of the longest prefix that `key` shares with any key in the tree.
     pub fn shared_with(&self, text: &[u8]) -> usize {
         let Some(mut edge) = self.root.as_ref() else { return 0 };
         let mut depth = 0;
@@ -180,7 +182,7 @@ impl<E: Entry> Tree<E> {
         }
     }
 
-    /// True when the key has an entry.
+    /// Returns whether the key has an entry.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.get(key).is_some()
     }
@@ -309,14 +311,15 @@ impl<E: Entry> Tree<E> {
             let Edge::Inner { node, .. } = edge else { unreachable!("leaves are taken from their parent") };
             let inner = Arc::make_mut(node);
             depth += inner.prefix.len();
-            // The prefix ends behind this node, so the subtree hangs on one of its edges.
+            // The prefix extends past this node, so the subtree is below one of its edges.
             let at = inner.find(key[depth]).expect("an entry with the prefix is below");
             let ends_below = match &inner.edges[at] {
                 Edge::Leaf { .. } => true,
                 Edge::Inner { node, .. } => prefix.len() <= depth + 1 + node.prefix.len(),
             };
             if ends_below {
-                // The detached subtree keeps its shape: its keys are whole in its entries, so it is rebuilt on its own.
+                // Entries hold their full keys, so the detached subtree only needs its root prefix
+                // adjusted.
                 let taken = inner.edges.remove(at);
                 collapse(edge);
                 return Some(rooted(taken, &key[..depth + 1]));
@@ -327,12 +330,12 @@ impl<E: Entry> Tree<E> {
         }
     }
 
-    /// All entries in key order.
+    /// Iterates over all entries in key order.
     pub fn iter(&self) -> Iter<'_, E> {
         Iter::new(self.root.as_ref())
     }
 
-    /// The entries whose key starts with `prefix`, in key order.
+    /// Iterates over the entries whose key starts with `prefix`, in key order.
     pub fn iter_prefix(&self, prefix: &[u8]) -> Iter<'_, E> {
         let mut edge = self.root.as_ref();
         let mut rest = prefix;
@@ -365,7 +368,7 @@ impl<E: Entry> Tree<E> {
     }
 }
 
-/// Restores the shape of a node that lost an entry or an edge: one thing left is no branching point.
+/// Collapses a node that is left with a single entry or edge after a removal.
 fn collapse<E: Entry>(edge: &mut Edge<E>) {
     let Edge::Inner { label, node } = edge else { return };
     let label = *label;
@@ -388,7 +391,7 @@ fn collapse<E: Entry>(edge: &mut Edge<E>) {
     *edge = replacement;
 }
 
-/// A detached subtree as a root: its first node's prefix takes in the path above it.
+/// Turns a detached subtree into a root by prepending `path` to its prefix.
 fn rooted<E: Entry>(edge: Edge<E>, path: &[u8]) -> Edge<E> {
     match edge {
         Edge::Leaf { entry, .. } => Edge::Leaf { label: 0, entry },
@@ -400,7 +403,7 @@ fn rooted<E: Entry>(edge: Edge<E>, path: &[u8]) -> Edge<E> {
     }
 }
 
-/// Entries in key order.
+/// Iterator over entries in key order.
 pub struct Iter<'a, E> {
     next: Option<&'a Edge<E>>,
     stack: Vec<std::slice::Iter<'a, Edge<E>>>,
@@ -489,7 +492,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn a_tree_is_a_sorted_map_and_old_versions_stay_as_they_were(steps in steps(), probes in prop::collection::vec(keys(), 8)) {
+        fn matches_btree_map_and_clones_are_immutable(steps in steps(), probes in prop::collection::vec(keys(), 8)) {
             let mut tree = Tree::default();
             let mut model = BTreeMap::new();
             let mut versions = Vec::new();
@@ -555,7 +558,7 @@ mod tests {
         };
         let before = node(&tree);
         tree.insert(Slot::new(b"key/050", 1));
-        assert_eq!(node(&tree), before, "nobody else holds the nodes");
+        assert_eq!(node(&tree), before, "the nodes are not shared");
         let old = tree.clone();
         tree.insert(Slot::new(b"key/050", 2));
         assert_ne!(node(&tree), before, "the clone keeps the old path");

@@ -1,7 +1,7 @@
-//! `state.bin`: the dump of all tables as typed records (`spec/snapshot.md` 3).
+//! Reads and writes `state.bin`, the dump of all tables as typed records (`spec/snapshot.md` 3).
 //!
-//! Records of types that have no table here are kept as they came and written back unchanged in
-//! their place, so that a cluster can go through us without losing them.
+//! Records of types that Tribune has no table for are preserved and written back unchanged in their
+//! position, so migrating a cluster through Tribune does not lose them.
 
 use super::cluster::{ClusterTables, Mismatches, UnsupportedVersion, version};
 use super::command::kind;
@@ -35,7 +35,7 @@ use tribune_types::{
     SystemMetadataEntry, Timestamp,
 };
 
-/// Why a state dump was refused; the store is unchanged.
+/// An error restoring a state dump. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The stream cannot be read or ends inside a record.
@@ -47,10 +47,10 @@ pub enum RestoreError {
     /// The snapshot belongs to a cluster that is too new for this release.
     #[error(transparent)]
     Version(#[from] UnsupportedVersion),
-    /// A record that only the enterprise edition knows.
+    /// A record that only Consul Enterprise supports.
     #[error("msg type <{0}> is a Consul Enterprise log entry. Consul CE cannot restore it")]
     Enterprise(u8),
-    /// A record of a type that never stands in a snapshot.
+    /// A record type that is not valid in a snapshot.
     #[error("Unrecognized msg type {0}")]
     UnknownType(u8),
     /// A record that does not decode or contradicts the records before it.
@@ -60,12 +60,12 @@ pub enum RestoreError {
         record: usize,
         /// Type byte.
         kind: u8,
-        /// What is wrong.
+        /// The cause.
         reason: String,
     },
 }
 
-/// Types in the order in which they are written; what has no table between them is opaque.
+/// Record types in the order in which they are written. Types without a table are opaque.
 const ORDER: [u8; 25] = [
     kind::SERVICE_VIRTUAL_IP,
     kind::FREE_VIRTUAL_IP,
@@ -97,14 +97,14 @@ const ORDER: [u8; 25] = [
 /// Enterprise types begin here.
 const ENTERPRISE: u8 = 64;
 
-/// Behind all records, also when empty.
+/// An empty chunking state. That record always comes last, even when empty.
 const NO_CHUNKS: [u8; 11] = *b"\x81\xa8ChunkMap\x80";
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Header {
     last_index: Index,
-    /// Here, because other makes pass over fields that they do not know, and not over records.
+    /// Stored in the header because Consul ignores unknown fields but rejects unknown records.
     #[serde(skip_serializing_if = "Option::is_none")]
     servers: Option<Arc<ServerSummary>>,
     /// Absent for the base version.
@@ -147,7 +147,7 @@ pub enum Source {
 /// Returns the version of the cluster that wrote a dump. Reads only the header.
 ///
 /// # Errors
-/// The header cannot be read.
+/// Returns an error if the header cannot be read.
 pub fn cluster_version_of(state_bin: &mut dyn Read) -> Result<u32, RestoreError> {
     Ok(Header::read(&mut BufReader::new(state_bin))?.cluster_version())
 }
@@ -177,7 +177,7 @@ impl<'a> Sink<'a> {
         self.out.write_all(&self.record)
     }
 
-    /// A row that the reference keeps as a protobuf message.
+    /// Writes a row that Consul stores as a protobuf message.
     fn message(&mut self, kind: u8, row: &impl prost::Message) -> io::Result<()> {
         self.put(Some(kind), &Blob::from(row.encode_to_vec()))
     }
@@ -270,7 +270,7 @@ fn write_table(tables: &Tables, kind: u8, sink: &mut Sink) -> io::Result<()> {
         })?,
         kind::INDEX => {
             let peers = tables.peerings.catalogs.iter();
-            // the name as the rows have it, and not as it is compared
+            // Use the peering's name in its original case, not the lowercased key.
             let peers = peers.filter_map(|slot| {
                 let name = &tables.peerings.rows.get(super::radix::Entry::key(slot))?.value.name;
                 Some(slot.value.indexes.rows_of_peer(name).collect::<Vec<_>>())
@@ -288,7 +288,7 @@ fn write_table(tables: &Tables, kind: u8, sink: &mut Sink) -> io::Result<()> {
     Ok(())
 }
 
-/// A node alone, then one record per instance, then one per check.
+/// Writes a record for the node, then one per instance, then one per check.
 fn write_node(tables: &Tables, node: &Node, sink: &mut Sink) -> io::Result<()> {
     let mut record = RegisterRequest {
         datacenter: node.datacenter.clone(),
@@ -337,15 +337,16 @@ pub fn read(state_bin: &mut dyn Read, source: Source) -> Result<Tables, RestoreE
     Ok(writer.tables)
 }
 
-/// Reads a dump as [`read`] does and keeps nothing of it.
+/// Validates a dump by reading it like [`read`] and discarding the result.
 ///
 /// # Errors
-/// What a restore of it would meet.
+/// Returns the error that restoring the dump would return.
 pub fn verify(state_bin: &mut dyn Read) -> Result<(), RestoreError> {
     walk(state_bin, Source::Raft, |reader| reader.writer = Writer::default()).map(drop)
 }
 
-/// Reads record by record. Making values of them takes as long as putting those into tables, so each is done by a thread of its own.
+/// Reads all records. Decoding takes about as long as inserting, so the two run on separate
+/// threads.
 fn walk(
     state_bin: &mut dyn Read,
     source: Source,
@@ -365,21 +366,22 @@ fn walk(
         let storing = scope.spawn(move || store(reader, coming, after_some));
         let read = read_rows(&mut input, &rows);
         drop(rows);
-        // what cannot be stored stands before what cannot be read
+        // A storing error takes precedence, because its record comes before the one that failed to
+        // decode.
         let reader = storing.join().unwrap_or_else(|panic| resume_unwind(panic))?;
         read.map(|()| reader)
     })
 }
 
-/// Rows that are handed over at once, and how many times that reading may be ahead of storing.
+/// Rows per batch, and the number of batches by which decoding may run ahead of storing.
 const ROWS: usize = 128;
 const QUEUE: usize = 16;
 
-/// A record that was read: its number, its type, and how it gets into the tables.
+/// A decoded record: its number, its type, and a closure that stores it.
 type Row = (usize, u8, Store);
 type Store = Box<dyn FnOnce(&mut Reader) -> Result<(), String> + Send>;
 
-/// Reads rows until the end, or until nobody takes them any more.
+/// Decodes rows until the input ends or the storing thread stops.
 fn read_rows(input: &mut impl BufRead, rows: &SyncSender<Vec<Row>>) -> Result<(), RestoreError> {
     let mut records = Records { input, number: 0, node: None, record: Vec::with_capacity(1024) };
     let mut failure = None;
@@ -388,7 +390,7 @@ fn read_rows(input: &mut impl BufRead, rows: &SyncSender<Vec<Row>>) -> Result<()
         let good = read.by_ref().take(ROWS).map_while(|row| row.map_err(|error| failure = Some(error)).ok());
         let some: Vec<Row> = good.collect();
         let is_last = some.len() < ROWS;
-        // what cannot be read comes after them
+        // Send the rows that precede a decoding error before reporting it.
         if rows.send(some).is_err() {
             return Ok(());
         }
@@ -398,13 +400,13 @@ fn read_rows(input: &mut impl BufRead, rows: &SyncSender<Vec<Row>>) -> Result<()
     }
 }
 
-/// Records on their way out of a dump.
+/// Decodes the records of a dump.
 struct Records<'a, R> {
     input: &'a mut R,
     number: usize,
-    /// The node to which rows of nodes belonged so far.
+    /// The node of the previous registration record.
     node: Option<OfNode>,
-    /// One that did not arrive in one piece.
+    /// Buffer for a record that spans reads.
     record: Vec<u8>,
 }
 
@@ -417,7 +419,7 @@ impl<R: BufRead> Records<'_, R> {
                 self.input.consume(len);
                 Ok(row)
             }
-            // there may be more of it
+            // The record may be incomplete in the buffer: read all of it and retry.
             Err(_) => {
                 self.record.clear();
                 msgpack::read_value(self.input, &mut self.record)?;
@@ -482,12 +484,13 @@ struct Reader {
     indexes: Vec<IndexEntry>,
 }
 
-/// The value with which `record` begins, and its length.
+/// Decodes the value at the start of `record` and returns it with its length.
 fn decode<T: DeserializeOwned>(record: &[u8]) -> Result<(T, usize), Refused> {
     Ok(msgpack::from_stored_prefix(record)?)
 }
 
-/// Reads the record with which `record` begins; returns its length, too. `node` is the one to which rows of nodes belonged so far.
+/// Decodes the record at the start of `record` and returns it with its length. `node` is the node
+/// of the previous registration record.
 fn read_row(kind: u8, record: &[u8], node: &mut Option<OfNode>) -> Result<(Store, usize), Refused> {
     match kind {
         kind::REGISTER => {
@@ -566,7 +569,7 @@ where
     Ok((put(row, into_tables), len))
 }
 
-/// A row that the reference keeps as a protobuf message.
+/// Decodes a row that Consul stores as a protobuf message.
 fn message<T>(
     record: &[u8],
     into_tables: impl FnOnce(&mut Reader, T) + Send + 'static,
@@ -579,8 +582,8 @@ where
     Ok((put(row, into_tables), len))
 }
 
-/// What a record says of a node and of a row on it. All that is known of the node stands in each of its records: read once, it is
-/// passed over in the others.
+/// A registration record without the node's details. Every record repeats them, so they are decoded
+/// once per node and skipped afterwards.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct OfNode {
@@ -601,20 +604,21 @@ fn read_registration(record: &[u8], last: &mut Option<OfNode>) -> Result<(Regist
         let request = RegisterRequest { node, peer_name, service, check, checks, time, ..RegisterRequest::default() };
         return Ok((request, len));
     }
-    // only then: what is refused is read once more
+    // Update `last` only on success, because a record that fails is decoded again.
     let whole = decode(record)?;
     *last = Some(OfNode { node: row.node, peer_name: row.peer_name, ..OfNode::default() });
     Ok(whole)
 }
 
 impl Reader {
-    /// Rows are stored as they are; `at` is the index that the tables' indexes reach through this row.
+    /// Returns the writer set to `index`, so that storing a row advances the table indexes to it.
     fn at(&mut self, index: Index) -> &mut Writer {
         self.writer.index = index;
         &mut self.writer
     }
 
-    /// Very old versions leave tokens without an accessor, with rules of a language that is gone: they grant nothing.
+    /// Stores a token. Legacy tokens without an accessor are dropped: their rule language is
+    /// obsolete, so they grant nothing.
     fn token(&mut self, mut row: AclToken) {
         if row.accessor_id.is_empty() || row.secret_id.is_empty() {
             return;
@@ -638,7 +642,7 @@ impl Reader {
     }
 }
 
-/// Stores the rows of a registration. One without indexes of its own has those of the dump.
+/// Stores the rows of a registration. A row without indexes gets the dump's last index.
 fn restore_rows(writer: &mut Writer, request: RegisterRequest, last: Index) -> Result<(), String> {
     let stamp = |create: &mut Index, modify: &mut Index| {
         if *create == 0 {
@@ -662,7 +666,7 @@ fn restore_rows(writer: &mut Writer, request: RegisterRequest, last: Index) -> R
     for check in check.into_iter().chain(checks.into_iter().flatten()) {
         let mut row = HealthCheck { since: time, ..Arc::unwrap_or_clone(check) };
         if !is_same(&row.node, &node) {
-            return Err(format!("check {:?} stands under another node", row.check_id));
+            return Err(format!("check {:?} belongs to a different node than its record", row.check_id));
         }
         stamp(&mut row.create_index, &mut row.modify_index);
         writer.index = row.modify_index;

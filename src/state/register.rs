@@ -7,7 +7,7 @@ use tribune_types::validate::CheckBudget;
 use tribune_types::{DeregisterRequest, HealthCheck, RegisterRequest};
 
 impl Writer {
-    /// Applies a registration; on an error the caller drops everything it did.
+    /// Applies a registration. On an error, the caller must roll back the partial changes.
     pub fn register(&mut self, request: &RegisterRequest) -> Result<(), String> {
         if self.changes_node(request) {
             let node = request_node(request);
@@ -32,7 +32,7 @@ impl Writer {
         self.ensure_check(check).map_err(|reason| format!("failed inserting check: {reason} on node {:?}", check.node))
     }
 
-    /// Removes a service, else a check, else the node. What is absent is gone already.
+    /// Deletes the named service, else the named check, else the node. Missing objects are ignored.
     pub fn deregister(&mut self, request: &DeregisterRequest) {
         if !request.service_id.is_empty() {
             self.delete_service(&request.node, &request.service_id);
@@ -44,7 +44,7 @@ impl Writer {
     }
 }
 
-/// All checks of a registration.
+/// Iterates over all checks of a registration.
 pub fn request_checks(request: &RegisterRequest) -> impl Iterator<Item = &Arc<HealthCheck>> {
     request.check.iter().chain(request.checks.iter().flatten())
 }

@@ -12,12 +12,12 @@ use tribune_types::service::CONNECT_PROXY;
 use tribune_types::virtual_ip;
 use tribune_types::{Index, NodeService, Weights};
 
-/// Name of a kind in the index table.
+/// Returns the name of a service kind in the index table.
 pub fn kind_name(kind: &str) -> &str {
     if kind.is_empty() { "typical" } else { kind }
 }
 
-/// The service that an instance serves in the mesh, if any.
+/// Returns the service for which an instance is a mesh endpoint, if any.
 pub fn connect_name(service: &NodeService) -> Option<&str> {
     if service.kind == CONNECT_PROXY {
         Some(&service.proxy.destination_service_name)
@@ -27,12 +27,12 @@ pub fn connect_name(service: &NodeService) -> Option<&str> {
 }
 
 impl Tables {
-    /// An instance by node and id.
+    /// Returns an instance by node and ID.
     pub fn service(&self, node: &str, id: &str) -> Option<&Arc<NodeService>> {
         self.services.get(&join(&[node, id])).map(|slot| &slot.value)
     }
 
-    /// True when the service has any instance.
+    /// Returns whether the service has any instance.
     pub fn service_exists(&self, name: &str) -> bool {
         self.services_by_name.iter_prefix(&join(&[name])).next().is_some()
     }
@@ -45,7 +45,7 @@ impl Writer {
             return Err(MISSING_NODE.into());
         }
         let mut row = NodeService { peer_name: self.peer.clone(), ..service.clone() };
-        // The endpoint sees to sensible weights; a row that came around it gets the default.
+        // The RPC endpoint sets weights; rows that bypass it get the default.
         row.weights = row.weights.or(Some(Weights::default()));
         self.show_virtual_ip(&mut row)?;
         let old = self.tables.service(node, &row.id).cloned();
@@ -59,13 +59,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives back the virtual addresses that an instance was the last to need.
+    /// Releases the virtual IPs that only this instance still needed.
     fn release_virtual_ips(&mut self, row: &NodeService) {
         let names = [Some(row.service.as_str()), connect_name(row)];
         names.into_iter().flatten().for_each(|name| self.release_virtual_ip(name));
     }
 
-    /// Has an endpoint of the mesh carry the virtual address of its service.
+    /// Adds the service's virtual IP to the tagged addresses of a mesh endpoint.
     fn show_virtual_ip(&mut self, row: &mut NodeService) -> Result<(), String> {
         let offset = match connect_name(row).map(str::to_owned) {
             Some(name) => self.assign_virtual_ip(&name)?,
@@ -79,13 +79,13 @@ impl Writer {
             let address = virtual_ip::tagged(offset, row.port);
             row.tagged_addresses.get_or_insert_default().insert(virtual_ip::TAGGED.to_owned(), address);
         } else if let Some(tagged) = &mut row.tagged_addresses {
-            // an agent repeats what it was told before
+            // An agent may send back a tagged address that it received earlier.
             tagged.remove(virtual_ip::TAGGED);
         }
         Ok(())
     }
 
-    /// Stores a row as it is and moves the indexes that depend on it.
+    /// Stores an instance unchanged and advances the indexes that depend on it.
     pub fn put_service(&mut self, node: &str, row: NodeService) {
         let row = Arc::new(row);
         let old = self.tables.services.insert(Slot::new(&join(&[node, &row.id]), row.clone())).map(|slot| slot.value);
@@ -134,13 +134,13 @@ impl Writer {
         tables.usage.remove_service(row);
     }
 
-    /// The health view of a service and of its kind changed.
+    /// Advances the indexes of a service and of its kind.
     pub fn move_service(&mut self, service: &NodeService) {
         self.move_named(Space::Service, "service.", &service.service);
         self.move_named(Space::Kind, "service_kind.", kind_name(&service.kind));
     }
 
-    /// The rows that catalog queries of a service read changed.
+    /// Wakes the catalog queries for a service.
     pub fn touch_service_rows(&mut self, service: &NodeService) {
         self.touch(Space::ServiceRows, &service.service);
         if let Some(name) = connect_name(service) {
@@ -148,7 +148,7 @@ impl Writer {
         }
     }
 
-    /// An unlinked instance is gone from its service.
+    /// Updates a service's indexes after one of its instances was unlinked.
     fn leave_service(&mut self, row: &NodeService) {
         self.touch_service_rows(row);
         if self.tables.service_exists(&row.service) {
@@ -163,7 +163,7 @@ impl Writer {
         }
     }
 
-    /// Removes an instance and its checks; an unknown one is fine.
+    /// Deletes an instance and its checks. A missing instance is ignored.
     pub fn delete_service(&mut self, node: &str, id: &str) {
         let Some(row) = self.tables.service(node, id).cloned() else { return };
         let checks = self.tables.checks_by_instance.iter_prefix(&join(&[node, id]));
@@ -181,7 +181,8 @@ impl Writer {
         self.release_virtual_ips(&row);
     }
 
-    /// Writes an instance if `modify_index` matches the row (0: if there is none). False when it does not.
+    /// Writes an instance if `modify_index` matches the stored row (0 if there is none). Returns
+    /// whether it matched.
     pub fn ensure_service_cas(&mut self, node: &str, service: &NodeService) -> Result<bool, String> {
         let stored = self.tables.service(node, &service.id).map(|row| row.modify_index);
         if !cas_matches(stored, service.modify_index) {
@@ -190,7 +191,7 @@ impl Writer {
         self.ensure_service(node, service).map(|()| true)
     }
 
-    /// Removes an instance if its index matches. False when it does not, or when there is none.
+    /// Deletes an instance if it exists and its modify index matches. Returns whether it did.
     pub fn delete_service_cas(&mut self, node: &str, id: &str, index: Index) -> bool {
         let matches = self.tables.service(node, id).is_some_and(|row| row.modify_index == index);
         if matches {

@@ -1,4 +1,4 @@
-//! The `sessions` table: creation, and everything that ends with a session (`spec/semantics.md` 7, 6.4, 6.5).
+//! The `sessions` table: creation and invalidation (`spec/semantics.md` 7, 6.4, 6.5).
 
 use super::index::Table;
 use super::key::{join, lower};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tribune_types::{Index, Session, SessionOp, SessionRequest};
 
 impl Tables {
-    /// A session by id.
+    /// Returns a session by ID.
     pub fn session(&self, id: &str) -> Option<&Arc<Session>> {
         self.sessions.get(&join(&[id])).map(|slot| &slot.value)
     }
@@ -51,7 +51,7 @@ impl Writer {
         Ok(id)
     }
 
-    /// Stores a row as it is, in the place of one with the same id.
+    /// Stores a session unchanged, replacing one with the same ID.
     pub fn put_session(&mut self, row: Session) -> Arc<Session> {
         let row = Arc::new(row);
         if let Some(old) = self.tables.sessions.remove(&join(&[&row.id])) {
@@ -67,7 +67,7 @@ impl Writer {
         row
     }
 
-    /// Removes what leads to a session by its node and its checks.
+    /// Removes a session from the indexes by node and by check.
     fn forget_session_keys(&mut self, row: &Session) {
         self.tables.sessions_by_node.remove(&join(&[&row.node, &row.id]));
         for check in row.check_ids() {
@@ -81,7 +81,8 @@ impl Writer {
         self.touch(Space::NodeSessions, &row.node);
     }
 
-    /// Ends a session: held keys are released or deleted and remember the lock delay. An unknown one is fine.
+    /// Invalidates a session: releases or deletes its keys and starts their lock delay. A missing
+    /// session is ignored.
     pub fn delete_session(&mut self, id: &str) {
         let Some(row) = self.tables.sessions.remove(&join(&[id])).map(|slot| slot.value) else { return };
         self.forget_session_keys(&row);
@@ -101,20 +102,20 @@ impl Snapshot {
         self.tables().indexes.table(Table::Sessions)
     }
 
-    /// A session by id.
+    /// Returns a session by ID.
     pub fn session(&self, ws: &mut WatchSet, id: &str) -> (Index, Option<Arc<Session>>) {
         ws.watch(Space::Session, lower(id).as_bytes());
         (self.session_index(ws), self.tables().session(id).cloned())
     }
 
-    /// All sessions, by id.
+    /// Returns all sessions, sorted by ID.
     pub fn sessions(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<Session>>) {
         ws.watch_table(Table::Sessions);
         let rows = self.tables().sessions.iter().map(|slot| slot.value.clone()).collect();
         (self.session_index(ws), rows)
     }
 
-    /// Sessions of a node, by id.
+    /// Returns a node's sessions, sorted by ID.
     pub fn node_sessions(&self, ws: &mut WatchSet, node: &str) -> (Index, Vec<Arc<Session>>) {
         ws.watch(Space::NodeSessions, lower(node).as_bytes());
         let rows = self.tables().sessions_by_node.iter_prefix(&join(&[node]));

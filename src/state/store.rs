@@ -36,7 +36,7 @@ impl Default for Store {
 }
 
 impl Store {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new() -> Store {
         Store {
             root: ArcSwap::default(),
@@ -48,18 +48,19 @@ impl Store {
         }
     }
 
-    /// The current root; wait-free and cheap.
+    /// Returns the current state. This is cheap and wait-free.
     pub fn snapshot(&self) -> Snapshot {
         Snapshot { tables: self.root.load_full() }
     }
 
-    /// Evaluates a query together with the watches of what it touched. No commit after the evaluated root is missed by the set.
-    /// The query may run more than once.
+    /// Runs a query and returns its result with the watches that it set. The watch set misses no
+    /// commit after the evaluated state. The query may run more than once.
     pub fn read<T>(&self, mut query: impl FnMut(&Snapshot, &mut WatchSet) -> T) -> (T, WatchSet) {
         let mut watches = WatchSet::new(&self.registry);
         loop {
-            // A cell that was noted before the root is loaded misses no later commit. Cells that the evaluation adds are noted
-            // after it; they are as good only if the root has not moved until they were all there.
+            // A cell registered before the root is loaded misses no later commit. Cells that the
+            // query adds are registered after the load, so they are only safe if the root has not
+            // changed in the meantime.
             watches.refresh();
             let known = watches.len();
             let snapshot = self.snapshot();
@@ -70,7 +71,7 @@ impl Store {
         }
     }
 
-    /// [`Store::read`] for an answer that is given now and not kept: nothing tells when it changes.
+    /// Runs a query once without setting watches.
     pub fn read_once<T>(&self, query: impl FnOnce(&Snapshot, &mut WatchSet) -> T) -> T {
         query(&self.snapshot(), &mut WatchSet::none())
     }
@@ -81,7 +82,8 @@ impl Store {
         let mut writer = Writer::over(Tables::clone(&self.root.load()));
         let outcomes = batch.iter().map(|(index, command)| writer.apply(*index, command)).collect();
         if !writer.delays.is_empty() {
-            // Before the root, so that nobody sees a released lock without its delay.
+            // Start delays before publishing, so that no reader sees a released lock without its
+            // delay.
             let now = Instant::now();
             let mut delays = self.delays.lock();
             writer.delays.iter().for_each(|(row, delay)| delays.start(&row.key, *delay, now));
@@ -134,8 +136,8 @@ impl Store {
         Ok(())
     }
 
-    /// Time for which a key still refuses acquisition (`spec/semantics.md` 6.4); known to the server that applied the end of
-    /// the session.
+    /// Returns the remaining lock delay of a key (`spec/semantics.md` 6.4). Only a server that
+    /// applied the session's invalidation knows it.
     pub fn lock_delay(&self, key: &str) -> Option<Duration> {
         self.delays.lock().remaining(key, Instant::now())
     }
@@ -207,7 +209,7 @@ impl Writer {
         outcome.unwrap_or_else(Outcome::Error)
     }
 
-    /// Makes a whole change or none.
+    /// Applies a change atomically.
     fn change<E: Into<Error>>(
         &mut self,
         change: impl FnOnce(&mut Writer) -> Result<Outcome, E>,
@@ -223,7 +225,7 @@ impl Writer {
         Outcome::Txn(done.unwrap_or_else(|failed| failed))
     }
 
-    /// Returns to the state before a change that fails.
+    /// Runs a change and rolls it back if it fails.
     fn or_undo<T, E>(&mut self, change: impl FnOnce(&mut Writer) -> Result<T, E>) -> Result<T, E> {
         let (tables, mark, delays) = (self.tables.clone(), self.touched.mark(), self.delays.len());
         let result = change(self);
@@ -243,7 +245,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Highest raft index that was applied (for a restored state: that of the dump's header).
+    /// Returns the highest applied Raft index. After a restore, it is the index in the dump's
+    /// header.
     pub fn last_index(&self) -> Index {
         self.tables.last_index
     }

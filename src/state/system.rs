@@ -1,4 +1,5 @@
-//! Autopilot settings, how the servers are, system metadata: small tables that the servers keep for themselves.
+//! Small internal tables: the autopilot configuration, the servers' health summary and system
+//! metadata.
 
 use super::index::Table;
 use super::key::{join, lower};
@@ -13,7 +14,8 @@ use tribune_types::requests::AutopilotSetRequest;
 use tribune_types::{Index, SystemMetadataEntry, SystemMetadataOp, SystemMetadataRequest};
 
 impl Writer {
-    /// Stores autopilot settings; with `cas` only over the row that has the request's ModifyIndex.
+    /// Stores the autopilot configuration. With `cas`, the request's ModifyIndex must match the
+    /// stored row.
     pub fn set_autopilot(&mut self, request: &AutopilotSetRequest) -> Outcome {
         let stored = self.tables.autopilot.as_ref();
         if request.cas && stored.map(|row| row.modify_index) != Some(request.config.modify_index) {
@@ -25,14 +27,14 @@ impl Writer {
         Outcome::Bool(true)
     }
 
-    /// Stores how the servers are.
+    /// Stores the servers' health summary.
     pub fn set_servers(&mut self, summary: &ServerSummary) -> Outcome {
         self.tables.servers = Some(Arc::new(ServerSummary { modify_index: self.index, ..summary.clone() }));
         self.touch(Space::Servers, "");
         Outcome::Done
     }
 
-    /// Stores or removes a fact the servers agree on.
+    /// Upserts or deletes a system metadata entry.
     pub fn set_system_metadata(&mut self, request: &SystemMetadataRequest) -> Result<Outcome, String> {
         let key = join(&[&request.entry.key]);
         match request.op {
@@ -55,7 +57,7 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    /// Stores a row as it is.
+    /// Stores a system metadata entry unchanged.
     pub fn put_system_metadata(&mut self, row: SystemMetadataEntry) {
         self.move_table(Table::SystemMetadata);
         self.touch(Space::SystemMetadata, &row.key);
@@ -64,24 +66,24 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// Autopilot settings, once stored.
+    /// Returns the autopilot configuration, if one has been stored.
     pub fn autopilot_config(&self) -> Option<Arc<AutopilotConfig>> {
         self.tables().autopilot.clone()
     }
 
-    /// How the servers are, once a leader has looked at them.
+    /// Returns the servers' health summary, if a leader has recorded one.
     pub fn servers(&self, ws: &mut WatchSet) -> (Index, Option<Arc<ServerSummary>>) {
         ws.watch(Space::Servers, b"");
         let summary = self.tables().servers.clone();
         (summary.as_ref().map_or(0, |summary| summary.modify_index), summary)
     }
 
-    /// A fact the servers agreed on.
+    /// Returns a system metadata entry.
     pub fn system_metadata(&self, key: &str) -> Option<Arc<SystemMetadataEntry>> {
         self.tables().system_metadata.get(&join(&[key])).map(|slot| slot.value.clone())
     }
 
-    /// The same, for a reader who wants to know when it changes.
+    /// Returns a system metadata entry and watches it.
     pub fn system_metadata_watched(&self, ws: &mut WatchSet, key: &str) -> Option<Arc<SystemMetadataEntry>> {
         ws.watch(Space::SystemMetadata, lower(key).as_bytes());
         self.system_metadata(key)

@@ -38,7 +38,7 @@ pub struct Tables {
     pub services_by_connect: Rows<Arc<NodeService>>,
     /// Instances by kind, name, node, id.
     pub services_by_kind: Rows<Arc<NodeService>>,
-    /// Proxies by what they use.
+    /// Proxies by upstream.
     pub proxies_by_upstream: Rows<super::upstreams::Users>,
     /// Checks by node, id.
     pub checks: Rows<Arc<HealthCheck>>,
@@ -50,7 +50,7 @@ pub struct Tables {
     pub checks_by_status: Rows<Arc<HealthCheck>>,
     /// Keys.
     pub kvs: Tree<Arc<DirEntry>>,
-    /// Held keys: session id, then the key as it is.
+    /// Locked keys by session ID and verbatim key.
     pub kvs_by_session: Rows<()>,
     /// Index of the deletion by key.
     pub tombstones: Rows<Index>,
@@ -64,7 +64,7 @@ pub struct Tables {
     pub queries: Rows<Arc<Query>>,
     /// Prepared queries by name.
     pub queries_by_name: Rows<Arc<Query>>,
-    /// Templates by their prefix in lower case, as it is.
+    /// Templates by lowercased name prefix, without a terminator.
     pub query_templates: Rows<Arc<Query>>,
     /// Prepared queries by session, id.
     pub queries_by_session: Rows<Arc<Query>>,
@@ -72,19 +72,19 @@ pub struct Tables {
     pub coordinates: Rows<NodeCoordinate>,
     /// Autopilot settings.
     pub autopilot: Option<Arc<AutopilotConfig>>,
-    /// How the servers are.
+    /// The servers' health summary.
     pub servers: Option<Arc<ServerSummary>>,
     /// The cluster version and the results of replica checks.
     pub cluster: super::cluster::ClusterTables,
-    /// Access control.
+    /// The ACL tables.
     pub acl: super::acl::AclTables,
-    /// The certificate authority.
+    /// The CA tables.
     pub ca: super::ca::CaTables,
-    /// Virtual addresses of services.
+    /// Virtual IPs of services.
     pub virtual_ips: super::virtual_ips::VirtualIps,
     /// Config entries.
     pub entries: super::config_entries::EntryTables,
-    /// Other clusters, and what they let this one use.
+    /// Cluster peerings and imported services.
     pub peerings: super::peerings::PeeringTables,
     /// Federation states by datacenter.
     pub federation: Rows<Arc<FederationState>>,
@@ -103,11 +103,11 @@ pub struct Writer {
     pub tables: Tables,
     /// Raft index of the command being applied.
     pub index: Index,
-    /// When the leader gave it to the log; zero for those that do not say.
+    /// When the leader proposed the command; zero for commands without a timestamp.
     pub time: Timestamp,
     /// What changed so far.
     pub touched: Touched,
-    /// The peer whose catalog the tables are; empty for this cluster.
+    /// The peer whose catalog `tables` currently holds; empty for the local cluster.
     pub peer: String,
     /// Lock delays of keys whose session ended.
     pub delays: Vec<(Arc<DirEntry>, GoDuration)>,
@@ -116,39 +116,39 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// One that has changed nothing of these tables yet.
+    /// Creates a writer on top of `tables`.
     pub fn over(tables: Tables) -> Writer {
         let (index, time, touched, peer, delays, checkpoint) = Default::default();
         Writer { tables, index, time, touched, peer, delays, checkpoint }
     }
 
-    /// A table changed.
+    /// Advances a table's index and marks it as touched.
     pub fn move_table(&mut self, table: Table) {
         self.tables.indexes.set_table(table, self.index);
         self.touched.table(table);
     }
 
-    /// The thing behind a named index changed.
+    /// Advances a named index and marks it as touched.
     pub fn move_named(&mut self, space: Space, prefix: &str, name: &str) {
         let name = super::key::lower(name);
         self.tables.indexes.set_named(&index_name(prefix, &name), self.index);
         self.touched.name(space, name.as_bytes());
     }
 
-    /// The thing behind a named index is gone.
+    /// Removes a named index and marks it as touched.
     pub fn drop_named(&mut self, space: Space, prefix: &str, name: &str) {
         let name = super::key::lower(name);
         self.tables.indexes.remove_named(&index_name(prefix, &name));
         self.touched.name(space, name.as_bytes());
     }
 
-    /// Something that has no index of its own changed.
+    /// Marks an object that has no index of its own as touched.
     pub fn touch(&mut self, space: Space, name: &str) {
         self.touched.name(space, super::key::lower(name).as_bytes());
     }
 }
 
-/// Key of a row of the index table, such as `service.web`; the name is lower case already.
+/// Builds an index table key such as `service.web`. `name` must already be lowercase.
 pub fn index_name(prefix: &str, name: &str) -> Key {
     let mut key = Key::from_slice(prefix.as_bytes());
     key.extend_from_slice(name.as_bytes());

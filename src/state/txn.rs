@@ -1,4 +1,5 @@
-//! Transactions: operations in order, each seeing the ones before it, all or nothing (`spec/semantics.md` 8).
+//! Atomic transactions. Operations run in order and each sees the effects of earlier ones
+//! (`spec/semantics.md` 8).
 
 use super::Snapshot;
 use super::kv::verb;
@@ -12,14 +13,14 @@ use tribune_types::{Blob, DirEntry, KvOp, Node};
 
 type Results = Result<Vec<TxnResult>, String>;
 
-/// A key in a result; only reads bring the value along.
+/// Builds the result for a key. Only reads include the value.
 fn key_result(row: &Arc<DirEntry>, with_value: bool) -> TxnResult {
     let row = if with_value { row.clone() } else { Arc::new(DirEntry { value: Blob::default(), ..(**row).clone() }) };
     TxnResult { kv: Some(row), ..Default::default() }
 }
 
 impl Writer {
-    /// Runs all operations. Every failing one is reported; after any error the caller drops what the others did.
+    /// Runs all operations and reports every failure. After any failure the caller must roll back.
     pub fn txn(&mut self, ops: &[TxnOp]) -> TxnResponse {
         let mut results = Vec::new();
         let mut errors = Vec::new();
@@ -209,7 +210,7 @@ fn catalog_verb(verb: CatalogVerb) -> String {
     serde_json::to_value(verb).ok().and_then(|name| name.as_str().map(String::from)).unwrap_or_default()
 }
 
-/// True when an operation changes the state and must go through the log.
+/// Returns whether an operation changes the state and must go through the Raft log.
 pub fn is_write(op: &TxnOp) -> bool {
     let catalog = |verb: CatalogVerb| verb != CatalogVerb::Get;
     match op {
@@ -224,19 +225,19 @@ pub fn is_write(op: &TxnOp) -> bool {
     }
 }
 
-/// What the refusal of a reading operation says when there is nothing that it could read.
+/// Returns the error message of a read operation whose target does not exist.
 pub fn absent(op: &TxnOp) -> String {
     let nothing = Writer::default().txn(std::slice::from_ref(op));
     nothing.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what).unwrap_or_default()
 }
 
 impl Snapshot {
-    /// What would become of a transaction now; nothing is changed.
+    /// Dry-runs a transaction against this state.
     pub fn txn_try(&self, ops: &[TxnOp]) -> TxnResponse {
         Writer::over(self.tables().clone()).txn(ops)
     }
 
-    /// Runs the reading operations of a transaction; a writing one is an error.
+    /// Runs a read-only transaction. Write operations are errors.
     pub fn txn_read(&self, ops: &[TxnOp]) -> TxnResponse {
         let refused = ops.iter().enumerate().filter(|(_, op)| is_write(op));
         let errors: Vec<_> = refused

@@ -1,5 +1,5 @@
-//! What the proxies of the mesh want to reach, and whether anything answers there. There may be a hundred thousand proxies, and few services
-//! that they use: an index has the proxies by what they use.
+//! The upstreams that proxies declare, and whether they are reachable. There may be a hundred
+//! thousand proxies but few distinct upstreams, so proxies are indexed by upstream.
 
 use super::index::Table;
 use super::key::{Key, join};
@@ -18,23 +18,23 @@ use tribune_types::{Node, NodeService};
 /// The proxies that list an upstream, by node, id.
 pub type Users = Rows<Arc<NodeService>>;
 
-/// Tables that say what proxies use, and who answers there.
+/// Tables that determine the declared upstreams and their reachability.
 const TOLD_BY: [Table; 5] =
     [Table::Services, Table::ConfigEntries, Table::GatewayServices, Table::Peerings, Table::PreparedQueries];
 
-/// Upstreams with the same key lead to the same place.
+/// Returns an upstream's index key. Upstreams with equal keys have the same destination.
 fn key(upstream: &Upstream) -> Key {
     let kind = if upstream.is_service() { "" } else { &upstream.destination_type };
     join(&[kind, &upstream.destination_peer, &upstream.datacenter, &upstream.destination_name])
 }
 
-/// What a proxy lists; nobody else has upstreams of his own.
+/// Returns an instance's upstreams. Only sidecar proxies have any.
 fn listed(row: &NodeService) -> &[Upstream] {
     if row.kind == CONNECT_PROXY { &row.proxy.upstreams } else { &[] }
 }
 
 impl Tables {
-    /// A row of the services table is there.
+    /// Adds an instance to the upstream index.
     pub fn link_upstreams(&mut self, node: &str, row: &Arc<NodeService>) {
         for key in listed(row).iter().map(key) {
             let mut users = self.proxies_by_upstream.get(&key).map_or_else(Users::default, |slot| slot.value.clone());
@@ -43,7 +43,7 @@ impl Tables {
         }
     }
 
-    /// A row of the services table is gone.
+    /// Removes an instance from the upstream index.
     pub fn unlink_upstreams(&mut self, node: &str, row: &NodeService) {
         for key in listed(row).iter().map(key) {
             let Some(mut users) = self.proxies_by_upstream.remove(&key).map(|slot| slot.value) else { continue };
@@ -55,42 +55,43 @@ impl Tables {
     }
 }
 
-/// A service that the entry of a gateway names, and that cannot be reached by it.
+/// A service that a gateway's config entry names but that the gateway cannot reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vain {
     /// Kind of the gateway.
     pub kind: String,
-    /// Its name.
+    /// Name of the gateway.
     pub gateway: String,
-    /// The service.
+    /// Name of the service.
     pub service: String,
-    /// Why nobody answers.
+    /// Why the service is unreachable.
     pub why: Unanswered,
 }
 
 /// An upstream, and the first of the proxies that list it.
 #[derive(Clone)]
 pub struct Used {
-    /// Where it leads, as this proxy has it.
+    /// The upstream as this proxy declares it.
     pub upstream: Upstream,
     /// The proxy.
     pub proxy: Arc<NodeService>,
-    /// Its node.
+    /// The proxy's node.
     pub node: Arc<Node>,
     users: Users,
 }
 
-/// Why nobody answers for a service.
+/// The reason why a service is unreachable in the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unanswered {
-    /// It has no instance, and nothing else leads to it.
+    /// The named service has no instances and no other route to it.
     Unknown(String),
-    /// It has instances, none of them in the mesh, and no gateway leads to them.
+    /// The named service has instances, but none is in the mesh or behind a gateway.
     Outside(String),
 }
 
 impl Snapshot {
-    /// Each upstream that proxies list, once. A change of anything that decides whether somebody answers there wakes.
+    /// Returns each distinct upstream that proxies declare. Watches everything that affects its
+    /// reachability.
     pub fn upstreams(&self, ws: &mut WatchSet) -> Vec<Used> {
         TOLD_BY.into_iter().for_each(|table| ws.watch_table(table));
         let used = |slot: &Slot<Users>| {
@@ -106,7 +107,8 @@ impl Snapshot {
         self.tables().proxies_by_upstream.iter().filter_map(used).collect()
     }
 
-    /// The first proxy of each service whose proxies list the same upstream; no more than `most`.
+    /// Returns the first proxy of each service that declares the same upstream, at most `max` of
+    /// them.
     pub fn users_by_service(&self, used: &Used, most: usize) -> Vec<Used> {
         let mut services = BTreeSet::new();
         let user = |slot: &Slot<Arc<NodeService>>| Used {
@@ -118,7 +120,8 @@ impl Snapshot {
         firsts.take(most).map(user).collect()
     }
 
-    /// Why nobody answers for a service of this datacenter; none if somebody does, or may: entries can lead to other datacenters and clusters.
+    /// Returns why a service of this datacenter is unreachable. Returns `None` if it is reachable
+    /// or may be, as when its discovery chain leads to another datacenter or peer.
     pub fn unanswered(&self, service: &str, datacenter: &str) -> Option<Unanswered> {
         let answers = |service: &str| self.tables().has_endpoint(service) || self.is_led_to(service);
         if answers(service) {
@@ -135,7 +138,8 @@ impl Snapshot {
         Some(why((*missing).clone()))
     }
 
-    /// What gateways that are there lead to in vain. [`Snapshot::upstreams`] watches all that this depends on.
+    /// Returns the services that running gateways name but cannot reach. [`Snapshot::upstreams`]
+    /// watches everything that this depends on.
     pub fn led_in_vain(&self, datacenter: &str) -> Vec<Vain> {
         let tables = self.tables();
         let why = |kind: &str, service: &str| {
@@ -153,13 +157,13 @@ impl Snapshot {
         vain.collect()
     }
 
-    /// A terminating gateway leads to a service, and is there.
+    /// Returns whether a terminating gateway with at least one instance links to the service.
     fn is_led_to(&self, service: &str) -> bool {
         let gateways = self.gateways_of(&mut WatchSet::none(), Kind::TerminatingGateway, service);
         self.instances_of(&gateways).next().is_some()
     }
 
-    /// A peer lets this cluster call a service.
+    /// Returns whether a mesh service is imported from a peer.
     pub fn is_imported(&self, peer: &str, service: &str) -> bool {
         self.tables().peerings.catalogs.get(&join(&[peer])).is_some_and(|slot| slot.value.has_endpoint(service))
     }

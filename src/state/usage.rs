@@ -14,7 +14,8 @@ fn mesh_kinds() -> impl Iterator<Item = &'static str> {
     SERVICE_KINDS.into_iter().chain([NATIVE])
 }
 
-/// Counts that every write keeps up to date; plain numbers, because every version of the state has its own.
+/// Counters maintained by every write. They are plain integers because each version of the state
+/// has its own copy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Counts {
     /// Nodes.
@@ -26,7 +27,7 @@ pub struct Counts {
     billable: u64,
 }
 
-/// Typical instances beside the servers' own are billable.
+/// Returns whether an instance is billable: any typical instance except the `consul` service.
 fn is_billable(service: &NodeService) -> bool {
     service.kind.is_empty() && service.service != CONSUL_SERVICE
 }
@@ -37,7 +38,7 @@ fn mesh_kind(service: &NodeService) -> Option<usize> {
 }
 
 impl Counts {
-    /// An instance was stored.
+    /// Counts an added instance.
     pub fn add_service(&mut self, service: &NodeService) {
         if let Some(kind) = mesh_kind(service) {
             self.mesh[kind] += 1;
@@ -46,7 +47,7 @@ impl Counts {
         self.billable += u64::from(is_billable(service));
     }
 
-    /// An instance was removed.
+    /// Uncounts a removed instance.
     pub fn remove_service(&mut self, service: &NodeService) {
         if let Some(kind) = mesh_kind(service) {
             self.mesh[kind] -= 1;
@@ -57,7 +58,8 @@ impl Counts {
 }
 
 impl Snapshot {
-    /// Counts of nodes, services and instances. Every mesh kind is listed, also with 0.
+    /// Returns the counts of nodes, services and instances. Every mesh kind is listed, even with a
+    /// count of 0.
     pub fn usage(&self) -> ServiceUsage {
         let counts = &self.tables().usage;
         ServiceUsage {
@@ -69,7 +71,7 @@ impl Snapshot {
         }
     }
 
-    /// Number of keys.
+    /// Returns the number of KV keys.
     pub fn key_count(&self) -> usize {
         self.tables().kvs.len()
     }

@@ -1,5 +1,5 @@
-//! Virtual addresses: each service of the mesh has one, from a counter or from those that were given back
-//! (`spec/semantics.md` 5.6).
+//! Virtual IP allocation for transparent proxies. Each mesh service gets one, from the free list or
+//! else from a counter (`spec/semantics.md` 5.6).
 
 use super::index::Table;
 use super::key::join;
@@ -11,21 +11,21 @@ use tribune_mesh::{Entries, Kind};
 use tribune_types::Index;
 use tribune_types::virtual_ip::*;
 
-/// The last place of a virtual address.
+/// The highest offset in the virtual IP range.
 const LAST: u32 = 0x0fff_fffd;
 
-/// Who has which virtual address, and which are free.
+/// The virtual IP tables.
 #[derive(Clone, Default)]
 pub struct VirtualIps {
-    /// Those of services, by peer and name.
+    /// Assigned virtual IPs, by peer and service name.
     pub services: Rows<Arc<ServiceVirtualIp>>,
-    /// Places that were given back, by their bytes.
+    /// Released offsets, keyed by their big-endian bytes.
     pub free: Rows<u32>,
-    /// The last place that was given out; 0 for none.
+    /// The highest offset allocated so far; 0 for none.
     pub counter: u32,
 }
 
-/// An entry of this kind and name is about a service, which then has a virtual address.
+/// Returns whether a config entry of this kind and name gives its service a virtual IP.
 pub fn names_a_service(kind: Kind, name: &str) -> bool {
     match kind {
         Kind::ServiceDefaults | Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver => true,
@@ -35,7 +35,7 @@ pub fn names_a_service(kind: Kind, name: &str) -> bool {
 }
 
 impl Tables {
-    /// Something of the mesh goes by this name.
+    /// Returns whether any instance, gateway or config entry still refers to this service.
     fn is_in_mesh(&self, name: &str) -> bool {
         self.service_exists(name)
             || self.has_endpoint(name)
@@ -45,10 +45,11 @@ impl Tables {
 }
 
 impl Writer {
-    /// The place of a service's virtual address, which it gets if it has none. Nobody has no name.
+    /// Returns the offset of a service's virtual IP, allocating one if needed. Returns `None` for
+    /// an empty name.
     ///
     /// # Errors
-    /// There are no more.
+    /// Returns an error if the range is exhausted.
     pub fn assign_virtual_ip(&mut self, name: &str) -> Result<Option<u32>, String> {
         if name.is_empty() {
             return Ok(None);
@@ -79,7 +80,7 @@ impl Writer {
         Ok(Some(offset))
     }
 
-    /// Gives back the virtual address of a service of which nothing is left.
+    /// Releases a service's virtual IP if nothing refers to the service any more.
     pub fn release_virtual_ip(&mut self, name: &str) {
         let key = join(&[&self.peer, name]);
         if !self.tables.virtual_ips.services.contains(&key) || self.tables.is_in_mesh(name) {
@@ -92,14 +93,14 @@ impl Writer {
         self.move_table(Table::ServiceVirtualIps);
     }
 
-    /// Stores a row as it is.
+    /// Stores an assignment unchanged.
     pub fn put_virtual_ip(&mut self, row: ServiceVirtualIp) {
         self.move_table(Table::ServiceVirtualIps);
         let key = join(&[&row.service.peer, row.service.name()]);
         self.tables.virtual_ips.services.insert(Slot::new(&key, Arc::new(row)));
     }
 
-    /// Takes up a free address of a snapshot.
+    /// Restores a free virtual IP, or the counter, from a snapshot.
     pub fn put_free_virtual_ip(&mut self, row: &FreeVirtualIp) {
         let Some(offset) = place(&row.ip) else { return };
         match row.is_counter {
@@ -108,7 +109,7 @@ impl Writer {
         }
     }
 
-    /// Gives a service these addresses of users, and takes them from the others that have them.
+    /// Sets a service's manual virtual IPs and unassigns them from any other service.
     pub fn assign_manual_ips(&mut self, wanted: &ServiceVirtualIp) -> Outcome {
         let own = join(&[&wanted.service.peer, wanted.service.name()]);
         let Some(row) = self.tables.virtual_ips.services.get(&own).map(|slot| slot.value.clone()) else {
@@ -133,7 +134,7 @@ impl Writer {
 }
 
 impl Snapshot {
-    /// The virtual addresses of a service; the peer is empty for one of this cluster.
+    /// Returns the virtual IPs of a service. `peer` is empty for a local service.
     pub fn virtual_ip(&self, ws: &mut WatchSet, peer: &str, name: &str) -> (Index, Option<Arc<ServiceVirtualIp>>) {
         ws.watch_table(Table::ServiceVirtualIps);
         let found = self.tables().virtual_ips.services.get(&join(&[peer, name]));

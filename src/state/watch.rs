@@ -1,9 +1,11 @@
-//! Watches: which parts of the state a result depends on, and who sleeps until one of them changes.
+//! Watches for blocking queries: which parts of the state a result depends on, and waking waiters
+//! when they change.
 //!
-//! A [`Cell`] stands for one thing that can change. Cells exist only while some [`WatchSet`] holds them. A commit publishes its
-//! root first and bumps the touched cells after that, all inside a window marked by an odd sequence number; whoever asks within
-//! the window whether a result is current is told no. So a set that says it is current is never older than a root that
-//! somebody has already seen, and a set whose cells were read before its root misses no commit.
+//! A [`Cell`] represents one thing that can change, and exists only while a [`WatchSet`] holds it.
+//! A commit publishes its root and then bumps the touched cells. As in a seqlock, the sequence
+//! number is odd during this window, and no result counts as current. So a current set is never
+//! older than a root that any reader has seen, and a set whose cells were read before its root
+//! misses no commit.
 
 use super::index::{TABLES, Table};
 use parking_lot::Mutex;
@@ -18,11 +20,11 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tribune_types::DirEntry;
 
-/// What kind of thing a cell stands for; with its name it is the cell's address.
+/// The namespace of a cell. A cell is identified by its space and its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Space {
-    /// A node, or what is on it.
+    /// A node and its services.
     Node,
     /// The `service.<name>` index.
     Service,
@@ -58,15 +60,15 @@ pub enum Space {
     AclBindingRule,
     /// An auth method.
     AclAuthMethod,
-    /// A fact the servers agree on.
+    /// A system metadata entry.
     SystemMetadata,
-    /// How the servers are.
+    /// The servers' health summary.
     Servers,
     /// A config entry, by kind and name.
     ConfigEntry,
     /// Config entries of a kind.
     ConfigKind,
-    /// Config entries that lead to a service.
+    /// Config entries that refer to a service.
     ConfigLink,
     /// All keys under a prefix.
     KvPrefix,
@@ -74,7 +76,7 @@ pub enum Space {
     Table,
 }
 
-/// Spaces whose cells are found by their whole name.
+/// Number of spaces whose cells are looked up by exact name.
 const NAMED_SPACES: usize = Space::KvPrefix as usize;
 
 /// One thing that can change.
@@ -115,20 +117,20 @@ impl Drop for Cell {
 
 type Cells = HashMap<Box<[u8]>, Weak<Cell>>;
 
-/// All cells that somebody holds.
+/// The registry of all live cells.
 pub struct Registry {
     /// Odd while a commit is being published.
     sequence: AtomicU64,
-    /// Moves when the whole state is replaced.
+    /// Incremented when the whole state is replaced.
     epoch: AtomicU64,
     tables: Vec<Arc<Cell>>,
     named: [Mutex<Cells>; NAMED_SPACES],
-    /// Prefix cells by the length of the prefix: a key asks once per length.
+    /// Prefix cells grouped by prefix length, so a key needs one lookup per length.
     prefixes: Mutex<BTreeMap<usize, Cells>>,
 }
 
 impl Registry {
-    /// No cells but those of the tables.
+    /// Creates a registry with only the table cells.
     pub fn new() -> Arc<Registry> {
         Arc::new_cyclic(|registry| Registry {
             sequence: AtomicU64::new(0),
@@ -139,7 +141,7 @@ impl Registry {
         })
     }
 
-    /// Makes a new root visible through `swap` and wakes who watches what it changed.
+    /// Publishes a new root by calling `swap`, and wakes the watchers of everything touched.
     pub fn publish(&self, touched: &Touched, swap: impl FnOnce()) {
         self.sequence.fetch_add(1, SeqCst);
         swap();
@@ -147,7 +149,7 @@ impl Registry {
         self.finish(&cells);
     }
 
-    /// Replaces everything: every cell changes.
+    /// Publishes a completely new state and wakes all watchers.
     pub fn publish_all(&self, swap: impl FnOnce()) {
         self.sequence.fetch_add(1, SeqCst);
         swap();
@@ -173,7 +175,8 @@ impl Registry {
         }
     }
 
-    /// The cells of what was touched. They are collected first, because dropping the last holder of one takes its lock.
+    /// Returns the touched cells. They are collected first because dropping the last reference to a
+    /// cell takes the registry lock.
     fn find(&self, touched: &Touched) -> Vec<Arc<Cell>> {
         let mut found = Vec::new();
         for (table, _) in TABLES {
@@ -216,7 +219,7 @@ impl Registry {
         }
     }
 
-    /// Number of cells beside those of the tables.
+    /// Returns the number of cells, excluding the table cells.
     #[cfg(test)]
     pub fn cell_count(&self) -> usize {
         let named: usize = self.named.iter().map(|cells| cells.lock().len()).sum();
@@ -262,34 +265,34 @@ pub struct Touched {
 pub struct Mark(u32, usize, usize, usize);
 
 impl Touched {
-    /// A table's index moved.
+    /// Records that a table's index advanced.
     pub fn table(&mut self, table: Table) {
         self.tables |= 1 << table as u32;
     }
 
-    /// A named thing changed.
+    /// Records that a named object changed.
     pub fn name(&mut self, space: Space, name: &[u8]) {
         let start = self.text.len();
         self.text.extend_from_slice(name);
         self.names.push((space, start..self.text.len()));
     }
 
-    /// A key changed; the row holds its name.
+    /// Records that a KV entry changed.
     pub fn row(&mut self, row: Arc<DirEntry>) {
         self.keys.push(TouchedKey::Row(row));
     }
 
-    /// Something about a key changed that has no row.
+    /// Records a change to a key that has no entry, such as a reaped tombstone.
     pub fn key(&mut self, key: &[u8]) {
         self.keys.push(TouchedKey::Name(key.into()));
     }
 
-    /// Where we are.
+    /// Returns a savepoint for [`Touched::rewind`].
     pub fn mark(&self) -> Mark {
         Mark(self.tables, self.text.len(), self.names.len(), self.keys.len())
     }
 
-    /// Forgets what came after the mark.
+    /// Discards everything recorded after `mark`.
     pub fn rewind(&mut self, mark: Mark) {
         self.tables = mark.0;
         self.text.truncate(mark.1);
@@ -305,11 +308,11 @@ struct Watched {
     wakes: bool,
 }
 
-/// The parts of the state that a result was made from.
+/// The parts of the state that a result was computed from.
 ///
-/// Some only decide whether the result is [current](WatchSet::is_current); a change of the others also
-/// [wakes](WatchSet::changed) who waits. A blocking read of an absent key for example reports the index of the whole table,
-/// but only the key itself wakes it.
+/// Some only determine whether the result is [current](WatchSet::is_current); a change to the
+/// others also [wakes](WatchSet::changed) waiters. For example, a blocking query for a missing key
+/// reports the index of the whole table, but only the key itself wakes it.
 #[derive(Clone, Default)]
 pub struct WatchSet {
     registry: Option<Arc<Registry>>,
@@ -318,7 +321,8 @@ pub struct WatchSet {
 }
 
 impl WatchSet {
-    /// A set that records nothing: for reads that nobody waits on. It is never current and never changes.
+    /// Returns a set that records nothing, for non-blocking reads. It is never current and never
+    /// changes.
     pub fn none() -> WatchSet {
         WatchSet::default()
     }
@@ -327,19 +331,20 @@ impl WatchSet {
         WatchSet { registry: Some(registry.clone()), epoch: registry.epoch.load(SeqCst), watched: Vec::new() }
     }
 
-    /// True while a result made under this set is what a new evaluation would give. A set that is current is never older than
-    /// a root that any reader has already seen.
+    /// Returns whether re-evaluating the query would give the same result. A current set is never
+    /// older than a root that any reader has already seen.
     pub fn is_current(&self) -> bool {
         let Some(registry) = &self.registry else { return false };
         registry.sequence.load(SeqCst) & 1 == 0 && !self.is_abandoned() && self.watched.iter().all(Watched::is_fresh)
     }
 
-    /// True when the whole state was replaced by a restore since the set was made; blocking queries answer at once.
+    /// Returns whether a restore has replaced the state since the set was created. Blocking queries
+    /// then return immediately.
     pub fn is_abandoned(&self) -> bool {
         self.registry.as_ref().is_some_and(|registry| registry.epoch.load(SeqCst) != self.epoch)
     }
 
-    /// Sleeps until something that wakes a blocking query has changed; returns at once if it already has.
+    /// Waits until a watched part of the state changes. Returns immediately if one already has.
     pub async fn changed(&self) {
         let mut sleeping: Vec<Pin<Box<Notified<'_>>>> = self
             .watched
@@ -360,22 +365,22 @@ impl WatchSet {
         .await;
     }
 
-    /// A change of this thing wakes.
+    /// Watches a cell: a change wakes waiters.
     pub(super) fn watch(&mut self, space: Space, name: &[u8]) {
         self.add(space, name, true);
     }
 
-    /// The result depends on this thing.
+    /// Records a dependency on a cell: a change makes the result stale but wakes no waiter.
     pub(super) fn depend(&mut self, space: Space, name: &[u8]) {
         self.add(space, name, false);
     }
 
-    /// A change of this table wakes.
+    /// Watches a table: a change wakes waiters.
     pub(super) fn watch_table(&mut self, table: Table) {
         self.add_table(table, true);
     }
 
-    /// The result depends on this table.
+    /// Records dependencies on tables: a change makes the result stale but wakes no waiter.
     pub(super) fn depend_tables(&mut self, tables: &[Table]) {
         tables.iter().for_each(|table| self.add_table(*table, false));
     }
@@ -398,12 +403,12 @@ impl WatchSet {
         }
     }
 
-    /// Number of recorded parts.
+    /// Returns the number of recorded cells.
     pub(super) fn len(&self) -> usize {
         self.watched.len()
     }
 
-    /// Takes the cells as they are now; the caller loads the root it evaluates after this.
+    /// Records the cells' current versions. The caller must load the root afterwards.
     pub(super) fn refresh(&mut self) {
         if let Some(registry) = &self.registry {
             self.epoch = registry.epoch.load(SeqCst);

@@ -1,4 +1,5 @@
-//! What terminating gateways lead to has virtual addresses too, and the instances of the gateways show them (`spec/mesh.md` 15.1).
+//! Virtual IPs of services behind terminating gateways. Gateway instances carry them as tagged
+//! addresses (`spec/mesh.md` 15.1).
 
 use super::key::join;
 use super::tables::{Tables, Writer};
@@ -9,19 +10,19 @@ use tribune_types::name::is_same;
 use tribune_types::service::CONSUL_SERVICE;
 use tribune_types::{NodeService, virtual_ip};
 
-/// The services that an entry leads to, `*` as it stands.
+/// Returns the services that a terminating gateway's entry links to, with `*` unexpanded.
 pub fn linked(entry: Option<&ConfigEntry>) -> Vec<String> {
     let gateway = entry.and_then(TerminatingGateway::of);
     gateway.iter().flat_map(|gateway| &gateway.services).map(|service| service.name.clone()).collect()
 }
 
-/// Whether an instance is one of a terminating gateway.
+/// Returns whether an instance is a terminating gateway.
 fn is_way_out(row: &NodeService) -> bool {
     row.kind == Kind::TerminatingGateway.name()
 }
 
 impl Tables {
-    /// A terminating gateway names this service.
+    /// Returns whether any terminating gateway's entry names this service.
     pub fn is_led_out(&self, name: &str) -> bool {
         let gateways = self.of_kind(Kind::TerminatingGateway);
         let mut services =
@@ -31,7 +32,7 @@ impl Tables {
 }
 
 impl Writer {
-    /// An instance without the mesh is behind the gateways that lead to all.
+    /// Assigns a virtual IP to a non-mesh instance if a terminating gateway has a wildcard.
     pub fn note_outside(&mut self, row: &NodeService) -> Result<(), String> {
         if row.kind.is_empty() && row.service != CONSUL_SERVICE && self.tables.is_led_out(WILDCARD) {
             self.assign_virtual_ip(&row.service)?;
@@ -39,7 +40,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Has an instance of a terminating gateway carry the virtual addresses of the services that its entry names.
+    /// Adds the virtual IPs of its linked services to a terminating gateway instance's tagged
+    /// addresses.
     pub fn show_led_out(&mut self, row: &mut NodeService) -> Result<(), String> {
         let prefix = format!("{}:", virtual_ip::TAGGED);
         row.tagged_addresses.iter_mut().for_each(|tagged| tagged.retain(|name, _| !name.starts_with(&prefix)));
@@ -56,7 +58,8 @@ impl Writer {
         Ok(())
     }
 
-    /// The entry of a terminating gateway has changed, which led to others `before`.
+    /// Updates virtual IPs and gateway instances after a terminating gateway's entry changed.
+    /// `before` lists the previously linked services.
     pub fn renew_way_out(&mut self, gateway: &str, before: &[String]) -> Result<(), String> {
         let entry = self.tables.named(Kind::TerminatingGateway, gateway);
         for name in linked(entry.as_deref()) {

@@ -1,4 +1,4 @@
-//! Auth methods and their binding rules.
+//! State store for ACL auth methods and their binding rules.
 
 use super::{created, link_row, unlink_row};
 use crate::index::Table;
@@ -25,7 +25,7 @@ impl Tables {
 }
 
 impl Writer {
-    /// Stores auth methods, all or none.
+    /// Stores auth methods atomically.
     pub fn set_methods(&mut self, request: &AclAuthMethodBatchSet) -> Result<Outcome, String> {
         for method in &request.auth_methods {
             if method.name.is_empty() {
@@ -40,7 +40,7 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    /// Stores a row as it is, in the place of one with the same name.
+    /// Stores an auth method unchanged, replacing one with the same name.
     pub fn put_method(&mut self, row: AuthMethod) {
         let key = join(&[&row.name]);
         let name = row.name.clone();
@@ -53,7 +53,7 @@ impl Writer {
         self.touch(Space::AclAuthMethod, name);
     }
 
-    /// Removes auth methods with their binding rules and tokens; those that are gone already are no error.
+    /// Deletes auth methods with their binding rules and tokens. Missing ones are ignored.
     pub fn delete_methods(&mut self, request: &AclAuthMethodBatchDelete) -> Outcome {
         for name in &request.auth_method_names {
             let key = join(&[name]);
@@ -71,7 +71,7 @@ impl Writer {
         Outcome::Done
     }
 
-    /// Stores binding rules, all or none.
+    /// Stores binding rules atomically.
     pub fn set_rules(&mut self, request: &AclBindingRuleBatchSet) -> Result<Outcome, String> {
         for rule in &request.binding_rules {
             if rule.id.is_empty() {
@@ -89,7 +89,7 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    /// Stores a row as it is, in the place of one with the same id.
+    /// Stores a binding rule unchanged, replacing one with the same ID.
     pub fn put_rule(&mut self, row: BindingRule) {
         let row = Arc::new(row);
         let stored = self.tables.rule(&row.id).cloned();
@@ -107,7 +107,7 @@ impl Writer {
         self.touch(Space::AclBindingRule, id);
     }
 
-    /// Removes binding rules; those that are gone already are no error.
+    /// Deletes binding rules. Missing ones are ignored.
     pub fn delete_rules(&mut self, request: &AclBindingRuleBatchDelete) -> Outcome {
         request.binding_rule_ids.iter().for_each(|id| self.delete_rule(id));
         Outcome::Done
@@ -131,26 +131,26 @@ impl Snapshot {
         self.tables().indexes.table(Table::AclBindingRules)
     }
 
-    /// An auth method by name.
+    /// Returns an auth method by name.
     pub fn acl_auth_method(&self, ws: &mut WatchSet, name: &str) -> (Index, Option<Arc<AuthMethod>>) {
         ws.watch(Space::AclAuthMethod, lower(name).as_bytes());
         (self.method_index(ws), self.tables().method(name).cloned())
     }
 
-    /// All auth methods, by name.
+    /// Returns all auth methods, sorted by name.
     pub fn acl_auth_methods(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<AuthMethod>>) {
         ws.watch_table(Table::AclAuthMethods);
         let rows = self.tables().acl.methods.iter().map(|slot| slot.value.clone()).collect();
         (self.method_index(ws), rows)
     }
 
-    /// A binding rule by id.
+    /// Returns a binding rule by ID.
     pub fn acl_binding_rule(&self, ws: &mut WatchSet, id: &str) -> (Index, Option<Arc<BindingRule>>) {
         ws.watch(Space::AclBindingRule, lower(id).as_bytes());
         (self.rule_index(ws), self.tables().rule(id).cloned())
     }
 
-    /// Binding rules by id; with an auth method only those of it.
+    /// Returns binding rules sorted by ID, restricted to `method` unless it is empty.
     pub fn acl_binding_rules(&self, ws: &mut WatchSet, method: &str) -> (Index, Vec<Arc<BindingRule>>) {
         ws.watch_table(Table::AclBindingRules);
         let acl = &self.tables().acl;

@@ -1,7 +1,9 @@
-//! The tables of access control: tokens, policies, roles, auth methods and binding rules (`spec/semantics.md` 1.2, 2.1).
+//! The ACL tables: tokens, policies, roles, auth methods and binding rules (`spec/semantics.md`
+//! 1.2, 2.1).
 //!
-//! Links between rows are kept by id. What they lead to may be gone: reading drops such a link and gives the others the name
-//! that the row has now, so that a policy can be renamed or deleted without touching a token.
+//! Rows link to each other by ID, and a link's target may have been deleted. Reads drop dangling
+//! links and fill in current names, so a policy can be renamed or deleted without rewriting any
+//! token.
 
 mod methods;
 mod policies;
@@ -26,12 +28,12 @@ fn distinct(ids: &[String]) -> impl Iterator<Item = &String> {
     ids.iter().filter(move |id| seen.insert(lower(id)))
 }
 
-/// The part of the tables that belongs to access control.
+/// The ACL tables and their secondary indexes.
 #[derive(Clone, Default)]
 pub struct AclTables {
     /// Tokens by accessor.
     pub tokens: Rows<Arc<AclToken>>,
-    /// Tokens by secret, byte by byte: secrets that are no UUIDs differ by case.
+    /// Tokens by secret. The key is case-sensitive, because secrets need not be UUIDs.
     pub tokens_by_secret: Rows<Arc<AclToken>>,
     /// Tokens by `local` or `global`, accessor.
     pub tokens_by_locality: Rows<Arc<AclToken>>,
@@ -43,7 +45,7 @@ pub struct AclTables {
     pub tokens_by_method: Rows<Arc<AclToken>>,
     /// Tokens by service of an identity, accessor.
     pub tokens_by_service: Rows<Arc<AclToken>>,
-    /// Tokens by `local` or `global`, the moment of their end, accessor.
+    /// Tokens by `local` or `global`, expiration time, accessor.
     pub tokens_by_end: Rows<Arc<AclToken>>,
     /// Policies by id.
     pub policies: Rows<Arc<AclPolicy>>,
@@ -63,15 +65,15 @@ pub struct AclTables {
     pub methods: Rows<Arc<AuthMethod>>,
 }
 
-/// Name of the index that tells when the first token was made.
+/// Name of the index entry that records the ACL bootstrap.
 pub const BOOTSTRAP: &[u8] = b"acl-token-bootstrap";
 
-/// What an object of a batch wants from the one that is stored: keep the index of its insert.
+/// Returns the create index for a write: that of the stored row, or `now` for a new row.
 fn created(stored: Option<Index>, now: Index) -> Index {
     stored.unwrap_or(now)
 }
 
-/// Puts a row under each of some keys made of a first part and the row's own id.
+/// Adds a row to a secondary index, under `first` plus `id` for each of `firsts`.
 fn link_row<'a, T>(rows: &mut Rows<Arc<T>>, firsts: impl IntoIterator<Item = &'a str>, id: &str, row: &Arc<T>) {
     for first in firsts {
         rows.insert(Slot::new(&join(&[first, id]), row.clone()));
@@ -85,12 +87,12 @@ fn unlink_row<'a, T>(rows: &mut Rows<Arc<T>>, firsts: impl IntoIterator<Item = &
     }
 }
 
-/// Ids of links.
+/// Iterates over the IDs of links.
 fn ids(links: &[AclLink]) -> impl Iterator<Item = &str> {
     links.iter().map(|link| link.id.as_str())
 }
 
-/// The links with the names that their rows have now; none when they are stored that way.
+/// Returns the links with current names and without dangling ones, or `None` if nothing changes.
 fn relinked<'a>(links: &[AclLink], name: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<AclLink>> {
     if links.iter().all(|link| name(&link.id) == Some(&link.name)) {
         return None;
@@ -110,14 +112,14 @@ impl Tables {
 }
 
 impl Snapshot {
-    /// Index of the first token; none while there may be one.
+    /// Returns the index of the ACL bootstrap, or `None` if bootstrapping is still allowed.
     pub fn acl_bootstrap_index(&self) -> Option<Index> {
         self.tables().indexes.named(BOOTSTRAP).filter(|index| *index > 0)
     }
 }
 
 impl WatchSet {
-    /// Changes of the rows that these links lead to wake.
+    /// Watches the rows that these links point to.
     fn watch_links(&mut self, space: Space, links: &[AclLink]) {
         ids(links).for_each(|id| self.watch(space, super::key::lower(id).as_bytes()));
     }

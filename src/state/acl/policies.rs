@@ -1,4 +1,4 @@
-//! Policies.
+//! State store for ACL policies.
 
 use super::created;
 use crate::index::Table;
@@ -24,7 +24,8 @@ impl Tables {
 }
 
 impl Writer {
-    /// Links that are about to be stored, with the names of the moment.
+    /// Validates policy links before a write and fills in current names. `missing` allows dangling
+    /// links.
     pub(super) fn checked_policies(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, String> {
         let name = |link: &AclLink| match self.tables.policy_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),
@@ -34,14 +35,14 @@ impl Writer {
         links.iter().map(name).collect()
     }
 
-    /// Stores policies, all or none. What may change of a builtin one is not looked at here: copies from a primary datacenter
-    /// of another version have other rules.
+    /// Stores policies atomically. Changes to built-in policies are not checked here, because
+    /// policies replicated from a primary datacenter of another version have different rules.
     pub fn set_policies(&mut self, request: &AclPolicyBatchSet) -> Result<Outcome, String> {
         request.policies.iter().try_for_each(|policy| self.set_policy(policy, &request.policies))?;
         Ok(Outcome::Done)
     }
 
-    /// A name may be one that another policy of the same batch gives up.
+    /// Stores one policy. It may take a name that another policy of the same batch gives up.
     fn set_policy(&mut self, policy: &AclPolicy, batch: &[AclPolicy]) -> Result<(), String> {
         if policy.id.is_empty() {
             return Err("Missing ACL Policy ID".into());
@@ -61,7 +62,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores a row as it is, in the place of one with the same id.
+    /// Stores a policy unchanged, replacing one with the same ID.
     pub fn put_policy(&mut self, row: AclPolicy) {
         let row = Arc::new(row);
         if let Some(old) = self.tables.policy(&row.id).cloned() {
@@ -73,7 +74,7 @@ impl Writer {
         self.touch_policy(&row.id);
     }
 
-    /// Removes a name, unless another policy has it by now.
+    /// Removes a policy's name from the index, unless another policy has taken it.
     fn forget_policy_name(&mut self, row: &AclPolicy) {
         let key = join(&[&row.name]);
         if self.tables.acl.policies_by_name.get(&key).is_some_and(|slot| slot.value.id == row.id) {
@@ -86,7 +87,7 @@ impl Writer {
         self.touch(Space::AclPolicy, id);
     }
 
-    /// Removes policies; those that are gone already are no error.
+    /// Deletes policies. Missing ones are ignored.
     pub fn delete_policies(&mut self, request: &AclPolicyBatchDelete) -> Result<Outcome, String> {
         for id in &request.policy_ids {
             if let Some(builtin) = BuiltinPolicy::with_id(id) {
@@ -106,13 +107,13 @@ impl Snapshot {
         self.tables().indexes.table(Table::AclPolicies)
     }
 
-    /// A policy by id.
+    /// Returns a policy by ID.
     pub fn acl_policy(&self, ws: &mut WatchSet, id: &str) -> (Index, Option<Arc<AclPolicy>>) {
         ws.watch(Space::AclPolicy, lower(id).as_bytes());
         (self.policy_index(ws), self.tables().policy(id).cloned())
     }
 
-    /// A policy by name.
+    /// Returns a policy by name.
     pub fn acl_policy_by_name(&self, ws: &mut WatchSet, name: &str) -> (Index, Option<Arc<AclPolicy>>) {
         let row = self.tables().policy_named(name).cloned();
         match &row {
@@ -122,20 +123,20 @@ impl Snapshot {
         (self.policy_index(ws), row)
     }
 
-    /// All policies, by id.
+    /// Returns all policies, sorted by ID.
     pub fn acl_policies(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<AclPolicy>>) {
         ws.watch_table(Table::AclPolicies);
         let rows = self.tables().acl.policies.iter().map(|slot| slot.value.clone()).collect();
         (self.policy_index(ws), rows)
     }
 
-    /// Policies by id, those of the list that exist.
+    /// Returns the policies with these IDs, skipping missing ones.
     pub fn acl_policies_of(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclPolicy>>) {
         let rows = super::distinct(ids).filter_map(|id| self.acl_policy(ws, id).1).collect();
         (self.policy_index(ws), rows)
     }
 
-    /// The policy that everything may be done with has been made.
+    /// Returns whether the global management policy exists.
     pub fn acl_has_management_policy(&self) -> bool {
         self.tables().policy(GLOBAL_MANAGEMENT_ID).is_some()
     }

@@ -1,4 +1,4 @@
-//! Roles.
+//! State store for ACL roles.
 
 use super::{created, ids, link_row, relinked, unlink_row};
 use crate::index::Table;
@@ -12,7 +12,7 @@ use tribune_types::Index;
 use tribune_types::acl::{AclLink, AclRole, AclRoleBatchDelete, AclRoleBatchSet};
 
 impl Tables {
-    /// A role by id.
+    /// Returns a role by ID.
     pub(super) fn role(&self, id: &str) -> Option<&Arc<AclRole>> {
         self.acl.roles.get(&join(&[id])).map(|slot| &slot.value)
     }
@@ -23,7 +23,8 @@ impl Tables {
 }
 
 impl Writer {
-    /// Links that are about to be stored, with the names of the moment.
+    /// Validates role links before a write and fills in current names. `missing` allows dangling
+    /// links.
     pub(super) fn checked_roles(&self, links: &[AclLink], missing: bool) -> Result<Vec<AclLink>, String> {
         let name = |link: &AclLink| match self.tables.role_name(&link.id) {
             Some(name) => Ok(AclLink { id: link.id.clone(), name: name.to_owned() }),
@@ -33,13 +34,13 @@ impl Writer {
         links.iter().map(name).collect()
     }
 
-    /// Stores roles, all or none.
+    /// Stores roles atomically.
     pub fn set_roles(&mut self, request: &AclRoleBatchSet) -> Result<Outcome, String> {
         request.roles.iter().try_for_each(|role| self.set_role(role, request))?;
         Ok(Outcome::Done)
     }
 
-    /// A name may be one that another role of the same batch gives up.
+    /// Stores one role. It may take a name that another role of the same batch gives up.
     fn set_role(&mut self, role: &AclRole, batch: &AclRoleBatchSet) -> Result<(), String> {
         if role.id.is_empty() {
             return Err("Missing ACL Role ID".into());
@@ -60,7 +61,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores a row as it is, in the place of one with the same id.
+    /// Stores a role unchanged, replacing one with the same ID.
     pub fn put_role(&mut self, row: AclRole) {
         let row = Arc::new(row);
         if let Some(old) = self.tables.role(&row.id).cloned() {
@@ -77,7 +78,7 @@ impl Writer {
         let acl = &mut self.tables.acl;
         acl.roles.remove(&join(&[&row.id]));
         let name = join(&[&row.name]);
-        // unless another role has it by now
+        // Another role may have taken the name.
         if acl.roles_by_name.get(&name).is_some_and(|slot| slot.value.id == row.id) {
             acl.roles_by_name.remove(&name);
         }
@@ -89,7 +90,7 @@ impl Writer {
         self.touch(Space::AclRole, id);
     }
 
-    /// Removes roles; those that are gone already are no error.
+    /// Deletes roles. Missing ones are ignored.
     pub fn delete_roles(&mut self, request: &AclRoleBatchDelete) -> Outcome {
         for id in &request.role_ids {
             let Some(row) = self.tables.role(id).cloned() else { continue };
@@ -106,7 +107,7 @@ impl Snapshot {
         self.tables().indexes.table(Table::AclRoles)
     }
 
-    /// A role with its links as they are now.
+    /// Returns a role with its policy links refreshed.
     fn shown_role(&self, role: &Arc<AclRole>) -> Arc<AclRole> {
         match relinked(&role.policies, |id| self.tables().policy_name(id)) {
             None => role.clone(),
@@ -121,13 +122,13 @@ impl Snapshot {
         Some(self.shown_role(role))
     }
 
-    /// A role by id.
+    /// Returns a role by ID.
     pub fn acl_role(&self, ws: &mut WatchSet, id: &str) -> (Index, Option<Arc<AclRole>>) {
         ws.watch(Space::AclRole, lower(id).as_bytes());
         (self.role_index(ws), self.watched_role(ws, self.tables().role(id)))
     }
 
-    /// A role by name.
+    /// Returns a role by name.
     pub fn acl_role_by_name(&self, ws: &mut WatchSet, name: &str) -> (Index, Option<Arc<AclRole>>) {
         let row = self.tables().role_named(name);
         if row.is_none() {
@@ -136,7 +137,7 @@ impl Snapshot {
         (self.role_index(ws), self.watched_role(ws, row))
     }
 
-    /// Roles by id; with a policy only those that are linked to it.
+    /// Returns roles sorted by ID, restricted to those linked to `policy` unless it is empty.
     pub fn acl_roles(&self, ws: &mut WatchSet, policy: &str) -> (Index, Vec<Arc<AclRole>>) {
         ws.watch_table(Table::AclRoles);
         ws.depend_tables(&[Table::AclPolicies]);
@@ -149,7 +150,7 @@ impl Snapshot {
         (self.role_index(ws), rows)
     }
 
-    /// Roles by id, those of the list that exist.
+    /// Returns the roles with these IDs, skipping missing ones.
     pub fn acl_roles_of(&self, ws: &mut WatchSet, ids: &[String]) -> (Index, Vec<Arc<AclRole>>) {
         let rows = super::distinct(ids).filter_map(|id| self.acl_role(ws, id).1).collect();
         (self.role_index(ws), rows)

@@ -1,4 +1,4 @@
-//! Tokens, and the one that is made first.
+//! State store for ACL tokens and the ACL bootstrap.
 
 use super::{BOOTSTRAP, created, ids, link_row, relinked, unlink_row};
 use crate::index::Table;
@@ -14,12 +14,13 @@ use tribune_types::acl::{
 };
 use tribune_types::{Error, Index, Result, Timestamp};
 
-/// First part of keys that keep local and global tokens apart.
+/// Returns the key prefix that separates local from global tokens.
 const fn locality(local: bool) -> &'static str {
     if local { "local" } else { "global" }
 }
 
-/// Key of a token in the order of ends. Times before the year one do not come; they would sort last.
+/// Returns a token's key in the expiration index. Times before year 1 do not occur; they would sort
+/// last.
 fn end_key(token: &AclToken) -> Option<Key> {
     let end = token.expiration_time.filter(|end| !end.is_zero())?;
     let mut key = join(&[locality(token.local)]);
@@ -43,7 +44,7 @@ impl Tables {
 }
 
 impl Writer {
-    /// Makes the first token, or another first one when the index of the last is known.
+    /// Creates the bootstrap token. Bootstrapping again requires the reset index.
     pub fn bootstrap_acl(&mut self, request: &AclBootstrapEntry) -> Result<Outcome> {
         if let Some(index) = self.tables.indexes.named(BOOTSTRAP).filter(|index| *index > 0) {
             let reset = request.reset_index;
@@ -60,7 +61,7 @@ impl Writer {
         Ok(Outcome::Done)
     }
 
-    /// Stores tokens, all or none.
+    /// Stores tokens atomically.
     pub fn set_tokens(&mut self, request: &AclTokenBatchSet) -> Result<Outcome> {
         request.tokens.iter().try_for_each(|token| self.set_token(token, request))?;
         Ok(Outcome::Done)
@@ -101,7 +102,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A link counts only when it leads somewhere, a role only when it grants something.
+    /// Returns whether a token grants anything. Dangling links and empty roles do not count.
     fn is_privileged(&self, token: &AclToken) -> bool {
         let policies = |links: &[AclLink]| ids(links).any(|id| self.tables.policy_name(id).is_some());
         let grants = |role: &AclRole| {
@@ -117,7 +118,7 @@ impl Writer {
             || !token.templated_policies.is_empty()
     }
 
-    /// Stores a row as it is, in the place of one with the same accessor.
+    /// Stores a token unchanged, replacing one with the same accessor.
     pub fn put_token(&mut self, row: AclToken) {
         if let Some(old) = self.tables.token(&row.accessor_id).cloned() {
             self.forget_token(&old);
@@ -159,7 +160,7 @@ impl Writer {
         }
     }
 
-    /// Removes tokens; those that are gone already are no error.
+    /// Deletes tokens. Missing ones are ignored.
     pub fn delete_tokens(&mut self, request: &AclTokenBatchDelete) -> Result<Outcome, String> {
         for accessor in &request.token_ids {
             if accessor == ANONYMOUS_ACCESSOR {
@@ -177,26 +178,26 @@ impl Writer {
     }
 }
 
-/// Which tokens a list has. The request's filters exclude each other, except for the locality.
+/// Filter for token lists. A request's filters are mutually exclusive, except for locality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenFilter<'a> {
-    /// All.
+    /// All tokens.
     All,
-    /// Those with a link to this policy.
+    /// Tokens linked to this policy.
     Policy(&'a str),
-    /// Those with a link to this role.
+    /// Tokens linked to this role.
     Role(&'a str),
-    /// Those of this auth method.
+    /// Tokens created by this auth method.
     Method(&'a str),
-    /// Those with an identity of this service.
+    /// Tokens with a service identity for this service.
     Service(&'a str),
 }
 
 impl<'a> TokenFilter<'a> {
-    /// The filter of a request.
+    /// Extracts the filter from a request.
     ///
     /// # Errors
-    /// There is more than one.
+    /// Returns an error if the request sets more than one filter.
     pub fn of(request: &'a AclTokenListRequest) -> Result<TokenFilter<'a>> {
         let filters = [
             (request.policy.as_str(), TokenFilter::Policy as fn(&'a str) -> TokenFilter<'a>),
@@ -219,7 +220,7 @@ impl Snapshot {
         self.tables().indexes.table(Table::AclTokens)
     }
 
-    /// A token with its links as they are now.
+    /// Returns a token with its policy and role links refreshed.
     fn shown_token(&self, token: &Arc<AclToken>) -> Arc<AclToken> {
         let tables = self.tables();
         let policies = relinked(&token.policies, |id| tables.policy_name(id));
@@ -241,23 +242,24 @@ impl Snapshot {
         Some(self.shown_token(token))
     }
 
-    /// A token by accessor. Its time may be over.
+    /// Returns a token by accessor, even if it has expired.
     pub fn acl_token(&self, ws: &mut WatchSet, accessor: &str) -> (Index, Option<Arc<AclToken>>) {
         ws.watch(Space::AclToken, crate::key::lower(accessor).as_bytes());
         (self.token_index(ws), self.watched_token(ws, self.tables().token(accessor)))
     }
 
-    /// A token by secret. Its time may be over.
+    /// Returns a token by secret, even if it has expired.
     pub fn acl_token_by_secret(&self, ws: &mut WatchSet, secret: &str) -> (Index, Option<Arc<AclToken>>) {
         let token = self.tables().acl.tokens_by_secret.get(secret.as_bytes()).map(|slot| &slot.value);
         if token.is_none() {
-            // any new token may be the one
+            // Any new token could have this secret.
             ws.watch_table(Table::AclTokens);
         }
         (self.token_index(ws), self.watched_token(ws, token))
     }
 
-    /// Tokens by accessor, also those whose time is over; without both localities there are all.
+    /// Returns tokens sorted by accessor, including expired ones. If neither locality is set, both
+    /// are returned.
     pub fn acl_tokens(
         &self,
         ws: &mut WatchSet,
@@ -281,13 +283,13 @@ impl Snapshot {
         (self.token_index(ws), rows.map(|token| self.shown_token(token)).collect())
     }
 
-    /// Tokens by accessor, those of the list that exist.
+    /// Returns the tokens with these accessors, skipping missing ones.
     pub fn acl_tokens_of(&self, ws: &mut WatchSet, accessors: &[String]) -> (Index, Vec<Arc<AclToken>>) {
         let rows = super::distinct(accessors).filter_map(|accessor| self.acl_token(ws, accessor).1).collect();
         (self.token_index(ws), rows)
     }
 
-    /// Accessors of tokens whose time is over, those of the earliest end first, `most` at most.
+    /// Returns the accessors of up to `max` expired tokens, earliest expiration first.
     pub fn acl_expired_tokens(&self, local: bool, now: Timestamp, most: usize) -> Vec<String> {
         let ends = self.tables().acl.tokens_by_end.iter_prefix(&join(&[locality(local)]));
         ends.take_while(|slot| slot.value.is_expired(now))
@@ -296,7 +298,7 @@ impl Snapshot {
             .collect()
     }
 
-    /// When the next token ends.
+    /// Returns the earliest expiration time of any local or global token.
     pub fn acl_next_end(&self, ws: &mut WatchSet, local: bool) -> Option<Timestamp> {
         ws.watch_table(Table::AclTokens);
         let mut ends = self.tables().acl.tokens_by_end.iter_prefix(&join(&[locality(local)]));

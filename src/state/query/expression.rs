@@ -1,27 +1,28 @@
-//! Texts with `${...}` in them, as the templates of prepared queries use them (`spec/semantics.md` 17.4): names, the function
-//! `match`, numbers, quoted texts and arithmetic. Parsed once, evaluated for every lookup.
+//! The `${...}` interpolation language of prepared query templates (`spec/semantics.md` 17.4):
+//! variables, the `match` function, numbers, quoted strings and arithmetic. A string is parsed once
+//! and evaluated for every lookup.
 
 use std::iter::Peekable;
 use std::str::CharIndices;
 
-/// Deepest nesting of an expression.
+/// Maximum nesting depth of an expression.
 const MAX_DEPTH: u32 = 32;
 
 /// Maximum number of operators in a string. Each one adds a level to the tree, which is evaluated and dropped recursively.
 const MAX_OPERATORS: u32 = 64;
 
-/// Everything that is not an expression reads like this.
+/// The message for every syntax error.
 const SYNTAX: &str = "parse error: syntax error";
 
-/// What names and functions mean.
+/// Resolves variables and capture groups.
 pub trait Scope {
-    /// The value of a name such as `name.full`.
+    /// Returns the value of a variable such as `name.full`.
     fn variable(&self, name: &str) -> Option<String>;
-    /// The text of group `number` of the query's regular expression.
+    /// Returns capture group `number` of the query's regular expression.
     fn group(&self, number: i64) -> String;
 }
 
-/// A text, parsed.
+/// A parsed string with interpolations.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Text(Vec<Part>);
 
@@ -53,19 +54,19 @@ enum Value {
 }
 
 impl Text {
-    /// Reads a text.
+    /// Parses a string.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the syntax is invalid or a limit is exceeded.
     pub fn parse(source: &str) -> Result<Text, String> {
         let mut parser = Parser { rest: source.char_indices().peekable(), source, depth: 0, operators: 0 };
         parser.text(None).ok_or_else(|| SYNTAX.to_owned())
     }
 
-    /// Fills in names and groups.
+    /// Evaluates the interpolations.
     ///
     /// # Errors
-    /// An unknown name or function, or a value that does not fit.
+    /// Returns an error for an unknown variable or function, or a value of the wrong type.
     pub fn render(&self, scope: &impl Scope) -> Result<String, String> {
         let mut out = String::new();
         for part in &self.0 {
@@ -105,7 +106,7 @@ impl Parser<'_> {
         (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
     }
 
-    /// A text up to its end, or up to the quote that ends it.
+    /// Parses up to the end of the input, or up to the closing quote `end`.
     fn text(&mut self, end: Option<char>) -> Option<Text> {
         let (mut parts, mut literal) = (Vec::new(), String::new());
         loop {
@@ -143,7 +144,7 @@ impl Parser<'_> {
         Some(Text(parts))
     }
 
-    /// Behind a dollar: another one and a brace.
+    /// Returns whether the `$` just read starts the escape `$${`.
     fn starts_escape(&mut self) -> bool {
         self.rest.peek().is_some_and(|(at, _)| self.source[*at..].starts_with("${"))
     }
@@ -161,7 +162,7 @@ impl Parser<'_> {
         self.chain(&['*', '/', '%'], Self::operand)
     }
 
-    /// Operands of one rank from left to right.
+    /// Parses left-associative operators of one precedence level.
     fn chain(&mut self, operators: &[char], operand: fn(&mut Self) -> Option<Node>) -> Option<Node> {
         let mut node = operand(self)?;
         while let Some(operator) = self.peek().filter(|letter| operators.contains(letter)) {
@@ -261,7 +262,7 @@ impl Node {
     }
 }
 
-/// Numbers meet as floats when one of them is, otherwise as integers.
+/// Computes in floating point if either operand is a float, otherwise in integers.
 fn arithmetic(left: Value, operator: char, right: Value) -> Result<Value, String> {
     if matches!(left, Value::Float(_)) || matches!(right, Value::Float(_)) {
         let (left, right) = (left.into_float()?, right.into_float()?);

@@ -1,4 +1,5 @@
-//! The `prepared-queries` table: definitions, their names, and which of them answers for a name (`spec/semantics.md` 17).
+//! The `prepared-queries` table: definitions and their resolution by name or ID
+//! (`spec/semantics.md` 17).
 
 mod expression;
 pub(super) mod template;
@@ -14,12 +15,12 @@ use template::Template;
 use tribune_types::prepared_query::{PreparedQuery, PreparedQueryOp, PreparedQueryRequest};
 use tribune_types::{Error, Index, Result};
 
-/// A row.
+/// A stored prepared query.
 #[derive(Debug)]
 pub struct Query {
-    /// As it is stored.
+    /// The definition as stored.
     pub definition: Arc<PreparedQuery>,
-    /// Parsed texts of a template; one of a snapshot may be in a language that we do not read.
+    /// The compiled template. One from a snapshot may use syntax that Tribune does not support.
     template: Option<Result<Template, String>>,
 }
 
@@ -39,7 +40,7 @@ impl Query {
     }
 }
 
-/// Why a text cannot be an id, in the words of the reference's index.
+/// Returns Consul's index error if `id` is not a valid UUID.
 fn id_error(id: &str) -> Option<String> {
     if id.len() != 36 {
         return Some("index error: UUID must be 36 characters".into());
@@ -52,7 +53,7 @@ fn id_error(id: &str) -> Option<String> {
     (!hex || (36 - hyphens) % 2 == 1).then(|| "index error: UUID must be hexadecimal".into())
 }
 
-/// The text is laid out as an id.
+/// Returns whether a string has the format of a UUID.
 fn is_id(text: &str) -> bool {
     tribune_types::validate::check_uuid(text).is_ok()
 }
@@ -69,12 +70,12 @@ impl Tables {
         self.session(session).map(drop).ok_or_else(|| Error::new(format!("invalid session {session:?}")))
     }
 
-    /// A row by id.
+    /// Returns a query by ID.
     fn query(&self, id: &str) -> Option<&Arc<Query>> {
         self.queries.get(&join(&[id])).map(|slot| &slot.value)
     }
 
-    /// A row by its whole name.
+    /// Returns a query by its exact name.
     fn query_named(&self, name: &str) -> Option<&Arc<Query>> {
         self.queries_by_name.get(&join(&[name])).map(|slot| &slot.value)
     }
@@ -107,7 +108,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A name leads to one query only, and never looks like the id of another.
+    /// Checks that a name is unique and does not equal the ID of a query.
     fn check_query_name(&self, definition: &PreparedQuery) -> Result<(), String> {
         let name = &definition.name;
         let other = |row: Option<&Arc<Query>>| row.is_some_and(|row| row.definition.id != definition.id);
@@ -124,7 +125,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores a definition of a snapshot as it is; a template that does not compile is kept and answers with the reason.
+    /// Stores a definition from a snapshot unchanged. A template that fails to compile is kept and
+    /// returns the error when resolved.
     pub fn put_query(&mut self, definition: PreparedQuery) {
         self.store_query(Query::new(definition));
     }
@@ -149,7 +151,7 @@ impl Writer {
         self.touch_query(&definition.id);
     }
 
-    /// Removes what leads to a definition other than its id.
+    /// Removes a definition from the secondary indexes.
     fn forget_query_keys(&mut self, definition: &PreparedQuery) {
         let tables = &mut self.tables;
         tables.queries_by_name.remove(&join(&[&definition.name]));
@@ -187,15 +189,15 @@ impl Snapshot {
     /// Checks that the session a query is bound to exists.
     ///
     /// # Errors
-    /// `invalid session ...`.
+    /// Returns `invalid session ...` if it does not.
     pub fn check_query_session(&self, definition: &PreparedQuery) -> Result<()> {
         self.tables().check_query_session(definition)
     }
 
-    /// A definition by id.
+    /// Returns a definition by ID.
     ///
     /// # Errors
-    /// The text is no id.
+    /// Returns an error if `id` is not a UUID.
     pub fn prepared_query(&self, ws: &mut WatchSet, id: &str) -> Result<(Index, Option<Arc<PreparedQuery>>)> {
         if let Some(why) = id_error(id) {
             return Err(Error::new(format!("failed prepared query lookup: {why}")));
@@ -204,17 +206,18 @@ impl Snapshot {
         Ok((self.query_index(ws), self.tables().query(id).map(|row| row.definition.clone())))
     }
 
-    /// All definitions, by id.
+    /// Returns all definitions, sorted by ID.
     pub fn prepared_queries(&self, ws: &mut WatchSet) -> (Index, Vec<Arc<PreparedQuery>>) {
         ws.watch_table(Table::PreparedQueries);
         let rows = self.tables().queries.iter().map(|slot| slot.value.definition.clone()).collect();
         (self.query_index(ws), rows)
     }
 
-    /// The definition that answers for an id or a name, rendered (`spec/semantics.md` 17.3).
+    /// Resolves an ID or a name to a definition and renders it (`spec/semantics.md` 17.3).
     ///
     /// # Errors
-    /// An id of a template, or a text that cannot be rendered for this name.
+    /// Returns an error if the ID is that of a template, or if the template cannot be rendered for
+    /// this name.
     pub fn resolve_query(&self, id_or_name: &str, segment: &str) -> Result<Option<Arc<PreparedQuery>>> {
         let tables = self.tables();
         if is_id(id_or_name)

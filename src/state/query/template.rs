@@ -1,4 +1,5 @@
-//! Templates: one definition that answers for all names with its prefix (`spec/semantics.md` 17.4).
+//! Prepared query templates: one definition serves all names with its prefix (`spec/semantics.md`
+//! 17.4).
 
 use super::expression::{Scope, Text};
 use regex::Regex;
@@ -6,7 +7,7 @@ use tribune_filter::go_regex;
 use tribune_types::PreparedQuery;
 use tribune_types::prepared_query::ServiceQuery;
 
-/// The only type there is.
+/// The only template type.
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
 /// Maximum total length of a template's strings that contain expressions, in bytes.
@@ -15,15 +16,15 @@ const MAX_EXPRESSION_BYTES: usize = 16 << 10;
 /// Maximum length of the name and segment that a template is rendered for, in bytes. Each expression may copy them.
 const MAX_NAME_BYTES: usize = 1 << 10;
 
-/// A definition whose texts are parsed.
+/// A compiled template.
 #[derive(Clone, Debug)]
 pub struct Template {
     regexp: Option<Regex>,
-    /// The texts in the order of [`visit`].
+    /// The parsed strings, in the order of [`visit`].
     texts: Vec<Text>,
 }
 
-/// Names and groups of one lookup.
+/// The variables and capture groups of one lookup.
 struct Lookup<'a> {
     prefix: &'a str,
     full: &'a str,
@@ -49,10 +50,11 @@ impl Scope for Lookup<'_> {
 }
 
 impl Template {
-    /// Parses the texts of a template and tries them on its own name.
+    /// Compiles a template and test-renders it for its own name.
     ///
     /// # Errors
-    /// `Bad Template.Type ...`, `Bad Regexp: ...`, `Bad format ...`, `Bad evaluation ...`.
+    /// Returns `Bad Template.Type ...`, `Bad Regexp: ...`, `Bad format ...` or `Bad evaluation
+    /// ...`.
     pub fn compile(query: &PreparedQuery) -> Result<Template, String> {
         if query.template.kind != NAME_PREFIX_MATCH {
             return Err(format!("Bad Template.Type '{}'", query.template.kind));
@@ -76,10 +78,10 @@ impl Template {
         Ok(template)
     }
 
-    /// The definition for a name; `segment` is that of the asking agent.
+    /// Renders the definition for a name. `segment` is the requesting agent's network segment.
     ///
     /// # Errors
-    /// `Bad evaluation ...`.
+    /// Returns `Bad evaluation ...` if an expression fails or the name is too long.
     pub fn render(&self, query: &PreparedQuery, name: &str, segment: &str) -> Result<PreparedQuery, String> {
         if name.len().max(segment.len()) > MAX_NAME_BYTES {
             return Err(format!("Bad evaluation: name or segment is longer than {MAX_NAME_BYTES} bytes"));
@@ -91,7 +93,7 @@ impl Template {
         let mut rendered = query.clone();
         let mut texts = self.texts.iter();
         visit(&mut rendered.service, &mut |path, text| {
-            let parsed = texts.next().expect("a definition has the texts it was parsed from");
+            let parsed = texts.next().expect("a definition has the strings it was parsed from");
             let value = parsed.render(&lookup);
             *text = value.map_err(|why| format!("Bad evaluation for '{text}' in Service{path}: {why}"))?;
             Ok(())
@@ -105,10 +107,10 @@ impl Template {
     }
 }
 
-/// What is done with one text: its place in the definition, and the text.
+/// Callback that receives a string's field path and the string.
 type Visitor<'a> = dyn FnMut(&str, &mut String) -> Result<(), String> + 'a;
 
-/// Shows every text of a definition that may hold expressions, always in the same order.
+/// Visits every string of a definition that may contain expressions, always in the same order.
 fn visit(service: &mut ServiceQuery, seen: &mut Visitor<'_>) -> Result<(), String> {
     seen(".Service", &mut service.service)?;
     seen(".SamenessGroup", &mut service.sameness_group)?;

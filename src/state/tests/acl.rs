@@ -1,4 +1,4 @@
-//! Access control: links, cascades, ends, and the recorded archive.
+//! Tests of the ACL tables: links, cascading deletes, expiration and a recorded snapshot.
 
 use super::*;
 use std::collections::BTreeMap;
@@ -274,7 +274,7 @@ async fn readers_are_woken_by_what_they_read_and_by_nothing_else() {
     scene.done(tokens(vec![AclToken { roles: links(&[R1]), ..token(T1) }]));
     let secret = token(T1).secret_id;
     let known = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, &secret))).1;
-    let absent = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, "nobody's"))).1;
+    let absent = || scene.store.read(|snapshot, ws| drop(snapshot.acl_token_by_secret(ws, "unknown"))).1;
     let role_of = || scene.store.read(|snapshot, ws| drop(snapshot.acl_role(ws, R1))).1;
     let fact = || scene.store.read(|snapshot, ws| drop(snapshot.system_metadata_watched(ws, "k"))).1;
     let sets = [known(), absent(), role_of(), fact()];
@@ -376,7 +376,7 @@ mod laws {
         prop::collection::vec(command, 0..60)
     }
 
-    /// Every secondary index holds exactly what a scan of its table finds.
+    /// Asserts that every secondary index matches a full scan of its table.
     fn assert_consistent(store: &Store) {
         use super::super::super::key::join;
         let snapshot = store.snapshot();
@@ -435,7 +435,7 @@ mod laws {
         #![proptest_config(ProptestConfig::with_cases(150))]
 
         #[test]
-        fn secondary_indexes_follow_every_write_and_a_dump_keeps_everything(commands in commands()) {
+        fn secondary_indexes_stay_consistent_and_dumps_round_trip(commands in commands()) {
             let (one, whole) = (Store::new(), Store::new());
             let batch: Vec<_> = commands.into_iter().enumerate().map(|(at, command)| (at as Index + 10, command)).collect();
             let single: Vec<_> = batch.iter().flat_map(|entry| one.apply(std::slice::from_ref(entry))).collect();
@@ -448,7 +448,7 @@ mod laws {
             };
             prop_assert_eq!(dump(&whole), dump(&one));
             let again = Store::new();
-            // a token may have lost its hash on the way, which a restore makes anew
+            // A restore computes missing token hashes, so only the second dump is stable.
             again.restore(&mut dump(&one).as_slice()).expect("our own dump");
             assert_consistent(&again);
             let third = Store::new();

@@ -1,4 +1,5 @@
-//! What may enter the log can always be read again: from the log, and from the snapshots of the rows that it left.
+//! Every command that can enter the log can be read back, both from the log and from later
+//! snapshots.
 
 use super::*;
 use proptest::prelude::*;
@@ -11,7 +12,7 @@ use tribune_types::{Coordinate, Node, NodeCoordinate, PreparedQuery, PreparedQue
 
 const ID: &str = "5f6c4d2e-0000-4000-8000-000000000001";
 
-/// A command of every type, each with a row in every list that it has.
+/// Returns a command of every type, with a row in each of its lists.
 fn commands() -> Vec<Command> {
     let mut proxy = NodeService { kind: "connect-proxy".into(), ..service("web") };
     proxy.proxy.config = Some([("k".to_owned(), json!({"a": [1.5, null, true]}))].into());
@@ -88,7 +89,7 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// Numbers that follow from a seed.
+/// A seeded pseudo-random number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -102,7 +103,7 @@ fn nested(depth: usize) -> Value {
     (0..depth).fold(Value::Null, |inner, level| if level % 2 == 0 { json!([inner]) } else { json!({ "k": inner }) })
 }
 
-/// Something that a field may hold but seldom does.
+/// Returns a random edge-case value.
 fn odd(dice: &mut Dice) -> Value {
     let texts = ["", "\0", "a\0b", "\u{7f}\n\t", "\u{e4}\u{1f600}", "İı", " ", "*", "../..", "-1", "1h"];
     match dice.roll(12) {
@@ -117,10 +118,10 @@ fn odd(dice: &mut Dice) -> Value {
     }
 }
 
-/// Puts odd values into some places.
+/// Replaces some leaves with edge-case values.
 fn spoil(value: &mut Value, dice: &mut Dice) {
     match value {
-        // the hash of a row is what a server makes of the rest
+        // The server derives a row's hash from its other fields.
         Value::Object(map) => {
             map.iter_mut().filter(|(name, _)| *name != "Hash").for_each(|(_, inner)| spoil(inner, dice))
         }
@@ -139,7 +140,7 @@ fn dump(store: &Store) -> Vec<u8> {
     bytes
 }
 
-/// What stands around the first byte in which two dumps differ.
+/// Returns the context around the first byte at which two dumps differ.
 fn difference(one: &[u8], other: &[u8]) -> Option<[String; 2]> {
     let at = one.iter().zip(other).position(|(one, other)| one != other);
     let at = at.or((one.len() != other.len()).then_some(one.len().min(other.len())))?;
@@ -153,7 +154,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(200) })]
 
     #[test]
-    fn what_any_command_leaves_comes_back_from_the_log_and_from_a_snapshot(seed in any::<u64>()) {
+    fn mutated_commands_round_trip_through_log_and_snapshot(seed in any::<u64>()) {
         let mut dice = Dice(seed);
         let store = Store::new();
         for (index, template) in (10..).zip(commands()) {
@@ -162,15 +163,15 @@ proptest! {
             spoil(&mut body, &mut dice);
             let entry = [&bytes[..1], &msgpack::to_vec(&body).expect("encodes")].concat();
             let command = match Command::decode(&entry) {
-                // refused before the log
+                // Rejected before it reaches the log.
                 Ok(Command::Txn(request)) if request.ops.iter().any(|op| op.unknown.is_some()) => template,
                 Ok(command) => command,
-                // an odd value in a field of another type: the plain one goes on
+                // The value has the wrong type for its field: use the unmodified command.
                 Err(_) => template,
             };
             match command.encode() {
-                Ok(bytes) => prop_assert_eq!(&Command::decode(&bytes).expect("what was written is read"), &command),
-                // refused before the log as well
+                Ok(bytes) => prop_assert_eq!(&Command::decode(&bytes).expect("an encoded command decodes"), &command),
+                // Also rejected before it reaches the log.
                 Err(error) => {
                     prop_assert!(error.0.starts_with("nested deeper"), "{}", error);
                     continue;
@@ -179,14 +180,14 @@ proptest! {
             store.apply(&[(index, command)]);
         }
         let written = dump(&store);
-        verify(&mut &written[..]).expect("what was written is read");
+        verify(&mut &written[..]).expect("a written snapshot verifies");
         let again = Store::new();
-        again.restore(&mut &written[..]).expect("what was written is restored");
+        again.restore(&mut &written[..]).expect("a written snapshot restores");
         prop_assert_eq!(difference(&written, &dump(&again)), None);
     }
 }
 
-/// A registration whose configuration has so many levels, those of the request left out.
+/// Returns a registration whose proxy configuration is nested `depth` levels deep.
 fn configured(depth: usize, bytes: usize) -> Command {
     let config: Map<String, Value> =
         [("k".into(), nested(depth)), ("l".into(), "x".repeat(bytes).into())].into_iter().collect();
@@ -214,5 +215,5 @@ fn depth_and_length_are_bounded_where_a_command_is_written() {
     again.restore(&mut &dump(&scene.store)[..]).expect("the deepest row comes back from a snapshot");
     let answer = scene.ask(|state, ws| state.all_service_nodes(ws, &Default::default()).1);
     let wrapped = json!({ "Reply": { "Nodes": [[answer]] } });
-    assert!(msgpack::from_slice::<Value>(&msgpack::to_vec(&wrapped).expect("encodes")).is_ok(), "and fits an answer");
+    assert!(msgpack::from_slice::<Value>(&msgpack::to_vec(&wrapped).expect("encodes")).is_ok(), "and fits in a response");
 }

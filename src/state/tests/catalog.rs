@@ -187,7 +187,7 @@ fn a_name_is_reserved_while_the_other_nodes_gossip_health_is_not_critical() {
     scene.done(register(with_id("n", NEW)));
     let row = scene.ask(|snapshot, ws| snapshot.node(ws, "n")).1.expect("stored");
     assert_eq!((row.id.as_str(), row.create_index), (NEW, 10), "the row is taken over");
-    assert!(scene.ask(|snapshot, ws| snapshot.node(ws, "1111")).1.is_none(), "the old id is forgotten");
+    assert!(scene.ask(|snapshot, ws| snapshot.node(ws, "1111")).1.is_none(), "the old ID is removed");
 }
 
 fn with_check_of(mut request: RegisterRequest, check: HealthCheck) -> Command {

@@ -1,4 +1,5 @@
-//! Laws against slow models: indexes of listings, and every secondary index against a full scan.
+//! Property tests against simple models: the indexes of listings, and every secondary index against
+//! a full scan.
 
 use super::*;
 use proptest::prelude::*;
@@ -26,7 +27,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..40)
 }
 
-/// Rows, tombstones and the two table indexes, kept the slow way.
+/// A naive model of rows, tombstones and the table index.
 #[derive(Default)]
 struct Model {
     rows: BTreeMap<String, (u8, Index)>,
@@ -90,7 +91,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn keys_and_listing_indexes_are_those_of_the_slow_model(steps in steps(), batched in any::<bool>()) {
+    fn keys_and_listing_indexes_match_the_model(steps in steps(), batched in any::<bool>()) {
         let store = Store::new();
         let mut model = Model::default();
         let batch: Vec<_> = steps.iter().enumerate()
@@ -152,7 +153,7 @@ fn catalog_commands() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(command, 0..50)
 }
 
-/// Every secondary index holds exactly the rows of its table.
+/// Asserts that every secondary index holds exactly the rows of its table.
 fn assert_consistent(tables: &tables::Tables) {
     use key::join;
     let services: Vec<_> = tables.services.iter().collect();
@@ -182,7 +183,7 @@ fn assert_consistent(tables: &tables::Tables) {
     assert_eq!(tables.sessions_by_check.len(), listed);
     let held: Vec<_> = tables.kvs.iter().filter(|row| !row.session.is_empty()).collect();
     assert_eq!(tables.kvs_by_session.len(), held.len());
-    assert!(held.iter().all(|row| tables.session(&row.session).is_some()), "locks go with their session");
+    assert!(held.iter().all(|row| tables.session(&row.session).is_some()), "locks are released with their session");
     assert_eq!(tables.nodes.len() as u64, tables.usage.nodes);
 }
 

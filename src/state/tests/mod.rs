@@ -1,4 +1,4 @@
-//! Behaviour of the store, told as given, when, then. A [`Scene`] applies commands with rising indexes.
+//! Tests of the store. A [`Scene`] applies commands at increasing indexes.
 
 mod acl;
 mod bounds;
@@ -54,7 +54,7 @@ impl Scene {
         query(&self.store.snapshot(), &mut WatchSet::none())
     }
 
-    /// Index of a query's result.
+    /// Returns the index of a query's result.
     pub fn index_of<T>(&self, query: impl Fn(&Snapshot, &mut WatchSet) -> (Index, T)) -> Index {
         self.ask(query).0
     }

@@ -78,7 +78,7 @@ fn a_token_is_good_for_one_use_and_the_last_one_counts() {
     assert!(denied(scene.apply(secrets(SecretsOp::Promote, "", "b"))));
     scene.done(secrets(SecretsOp::Promote, "", "a"));
     let kept = scene.store.snapshot().peering_secrets("id-of-east").expect("secrets");
-    let stream = kept.stream.as_ref().expect("a secret of connections");
+    let stream = kept.stream.as_ref().expect("a stream secret");
     assert_eq!((stream.active.as_str(), stream.pending.as_str(), &kept.establishment), ("a", "", &None));
 }
 
@@ -108,7 +108,7 @@ fn what_a_peer_sends_stays_in_a_catalog_of_its_own() {
     let peer = scene.store.snapshot().of_peer(&mut WatchSet::none(), "east");
     let rows = peer.check_service_nodes(&mut WatchSet::none(), "web", &[], &Default::default()).1;
     assert!(rows.len() == 2 && rows.iter().all(|row| row.node.peer_name == "east" && row.service.peer_name == "east"));
-    // fewer instances: what is missing goes, with its node
+    // An instance that is no longer listed is deleted with its node.
     scene.done(import("web", vec![instance("m", service("web"))]));
     let peer = scene.store.snapshot().of_peer(&mut WatchSet::none(), "east");
     assert_eq!(peer.nodes(&mut WatchSet::none(), &Default::default()).1.len(), 1);
@@ -163,12 +163,12 @@ fn the_end_of_a_peering_takes_along_what_came_from_there() {
     scene.done(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
     scene.done(import("web", vec![instance("m", service("web"))]));
     scene.done(Command::PeeringTerminate("id-of-east".into()));
-    let row = scene.ask(|snapshot, ws| snapshot.peering(ws, "east")).1.expect("somebody has to see it");
+    let row = scene.ask(|snapshot, ws| snapshot.peering(ws, "east")).1.expect("the row stays visible to operators");
     assert_eq!(row.state(), PeeringState::Terminated);
     assert!(names(&scene, "east").is_empty());
     assert!(scene.ask(|snapshot, ws| snapshot.trust_bundles(ws)).1.is_empty());
     assert!(scene.store.snapshot().peering_secrets("id-of-east").is_none());
-    // what was on its way comes too late
+    // Updates that were still in flight are ignored.
     scene.done(import("web", vec![instance("m", service("web"))]));
     scene.done(Command::TrustBundle(Box::new(TrustBundle { peer_name: "east".into(), ..Default::default() })));
     assert!(names(&scene, "east").is_empty() && scene.ask(|snapshot, ws| snapshot.trust_bundles(ws)).1.is_empty());

@@ -33,11 +33,11 @@ fn delete(id: &str) -> Command {
 fn refusal(outcome: Outcome) -> String {
     match outcome {
         Outcome::Error(error) => error.text,
-        other => panic!("{other:?} instead of a refusal"),
+        other => panic!("{other:?} instead of an error"),
     }
 }
 
-/// The service that a name leads to.
+/// Returns the service of the query that a name resolves to.
 fn resolved(scene: &Scene, name: &str) -> Option<String> {
     let found = scene.store.snapshot().resolve_query(name, "").expect("resolves");
     found.map(|query| query.service.service.clone())
@@ -139,7 +139,7 @@ fn a_query_ends_with_its_session() {
     assert!(watch.is_current());
     let ended = scene.done(destroy(SESSION));
     assert!(ended > moved && !watch.is_current());
-    assert!(!other.is_current(), "the index of the table is part of every answer");
+    assert!(!other.is_current(), "the index of the table is part of every result");
     let left = scene.ask(|snapshot, ws| snapshot.prepared_queries(ws)).1;
     let left: Vec<_> = left.iter().map(|query| query.name.as_str()).collect();
     assert_eq!(left, ["b", "free"]);

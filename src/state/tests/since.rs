@@ -1,10 +1,10 @@
-//! Since when checks are in their states: by the time in the log, never by a clock.
+//! The time of a check's last status change comes from the log entry, never from the local clock.
 
 use super::*;
 use tribune_types::txn::{CatalogVerb, TxnCheckOp, TxnOp, TxnRequest};
 use tribune_types::{CheckDefinition, Timestamp};
 
-/// The command as a leader gave it to the log at this second.
+/// Stamps a command as if the leader had proposed it at this Unix time.
 fn at(second: i64, mut command: Command) -> Command {
     command.stamp(Timestamp::from_unix(second));
     command
@@ -19,7 +19,7 @@ fn a_state_begins_when_it_differs_from_the_one_before() {
     let mut scene = Scene::new();
     let told =
         |status: &str, output: &str| with_check("n", HealthCheck { output: output.into(), ..check("n", "c", status) });
-    // Second, status, output, since when then.
+    // Time, status, output, expected `since`.
     let cases = [
         (100, "passing", "", 100),
         (200, "passing", "slower", 100),
@@ -35,7 +35,7 @@ fn a_state_begins_when_it_differs_from_the_one_before() {
     let ops = vec![TxnOp { check: Some(op), ..Default::default() }];
     scene.apply(at(600, Command::Txn(TxnRequest { ops, ..Default::default() })));
     assert_eq!(since(&scene), 600);
-    scene.done(told("critical", "by a leader that does not say when"));
+    scene.done(told("critical", "from a leader that sends no timestamp"));
     assert_eq!(scene.ask(|snapshot, ws| snapshot.node_checks(ws, "n")).1[0].since, Timestamp::default());
 }
 

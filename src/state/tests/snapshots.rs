@@ -6,7 +6,7 @@ use tribune_mesh::ConfigEntry;
 use tribune_types::overview::ServerSummary;
 use tribune_types::{Timestamp, msgpack};
 
-/// `state.bin` of a recorded archive, with the expected content of its records.
+/// Returns the `state.bin` of a recorded archive and the expected content of its records.
 fn recorded(archive: &[u8], expected: &str) -> (Vec<u8>, Value) {
     let mut members = tar::Archive::new(flate2::read::GzDecoder::new(archive));
     let mut state = Vec::new();
@@ -32,12 +32,12 @@ fn archives() -> [(Vec<u8>, Value); 2] {
     ]
 }
 
-/// `state.bin` of the recorded archive with access control.
+/// Returns the `state.bin` of the recorded archive with ACLs.
 pub(super) fn acl_archive() -> Vec<u8> {
     archives()[0].0.clone()
 }
 
-/// The records of a dump as type byte and raw value, header left out.
+/// Splits a dump into records of type byte and raw value, without the header.
 fn split(state: &[u8]) -> Vec<(u8, Vec<u8>)> {
     let mut rest = &state[msgpack::value_len(state).expect("header")..];
     let mut records = Vec::new();
@@ -49,7 +49,7 @@ fn split(state: &[u8]) -> Vec<(u8, Vec<u8>)> {
     records
 }
 
-/// A record sorted and with everything that is zero left out, so that absent and zero fields are equal.
+/// Sorts a record's fields and drops zero values, so that absent and zero fields compare equal.
 fn content(value: &Value) -> Value {
     match value {
         Value::Object(map) => {
@@ -84,7 +84,7 @@ pub fn dump(store: &Store) -> Vec<u8> {
     bytes
 }
 
-/// Types that have a table here; all others must come back byte by byte.
+/// Record types that have a table. All others must round-trip byte for byte.
 const OWN: [u8; 20] = [
     kind::REGISTER,
     kind::KVS,
@@ -108,20 +108,20 @@ const OWN: [u8; 20] = [
     kind::FEDERATION_STATE,
 ];
 
-/// Types that are compared as entries: what was written as one may come back as the other.
+/// Record types that are compared as config entries, because an intention is written back as one.
 const ENTRIES: [u8; 2] = [kind::CONFIG_ENTRY, kind::INTENTION];
 
-/// The content of the own records, in a comparable order.
+/// Returns the content of the records that have a table, sorted for comparison.
 fn own_records(state: &[u8]) -> Vec<(u8, String)> {
     let own = split(state).into_iter().filter(|(kind, _)| OWN.contains(kind) && !ENTRIES.contains(kind));
     let mut records: Vec<_> = own
         .map(|(kind, body)| (kind, msgpack::from_slice::<Value>(&body).expect("decodes")))
         .map(|(kind, mut record)| {
             if kind == kind::ACL_TOKEN {
-                // of the system before this one
+                // a field of the legacy ACL system
                 let record = record.as_object_mut().expect("a map");
                 record.remove("Type");
-                // the zone of an instant may be written in two ways
+                // UTC has two encodings.
                 for time in ["CreateTime", "ExpirationTime"] {
                     if let Some(Value::String(text)) = record.get_mut(time) {
                         text.truncate(text.trim_end_matches(['\0', '\u{fffd}']).len());
@@ -224,7 +224,7 @@ fn a_recorded_dump_answers_queries_with_its_rows_and_indexes() {
 #[test]
 fn recorded_config_entries_and_intentions_are_read() {
     for (state, expected) in archives() {
-        // what is written back is read again in the same way
+        // The result must be the same after a round trip.
         for store in [restored(&state), restored(&dump(&restored(&state)))] {
             let snapshot = store.snapshot();
             let mut ws = WatchSet::none();
@@ -272,7 +272,7 @@ fn a_refused_dump_leaves_the_store_as_it_was() {
     unknown.extend([8, 0x80]);
     let mut broken = state.clone();
     broken.extend([kind::KVS, 0xa1, b'x']);
-    // what is known of a node is read with its first row, which does not make up for it
+    // The first record of a node is fully decoded, so an invalid node field is detected.
     let mut odd_node = state.clone();
     odd_node.push(kind::REGISTER);
     odd_node.extend(

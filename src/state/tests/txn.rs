@@ -25,7 +25,7 @@ fn run(scene: &mut Scene, ops: Vec<TxnOp>) -> TxnResponse {
     }
 }
 
-/// The errors of a transaction that must fail.
+/// Returns the errors of a transaction that must fail.
 fn failures(response: TxnResponse) -> Vec<(usize, String)> {
     assert_eq!(response.results, None);
     response.errors.expect("errors").into_iter().map(|error| (error.op_index, error.what)).collect()

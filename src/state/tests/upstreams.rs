@@ -4,7 +4,7 @@ use tribune_mesh::ConfigEntry;
 use tribune_mesh::wire::{ConfigEntryOp, ConfigEntryRequest};
 use tribune_types::service::{ConnectProxyConfig, ServiceConnect, Upstream};
 
-/// The proxy of a service that uses others.
+/// Returns a sidecar proxy for `of` with the given upstreams.
 fn proxy(of: &str, uses: &[&str]) -> NodeService {
     let upstream = |name: &&str| Upstream { destination_name: (*name).into(), ..Upstream::default() };
     let upstreams = uses.iter().map(upstream).collect();
@@ -17,7 +17,7 @@ fn entry(value: Value) -> Command {
     Command::ConfigEntry(Box::new(ConfigEntryRequest::new(ConfigEntryOp::Upsert, entry)))
 }
 
-/// Upstreams, each with the first proxy that lists it.
+/// Lists the upstreams, each with the first proxy that declares it.
 fn used(scene: &Scene) -> Vec<String> {
     let found = scene.ask(|snapshot, ws| snapshot.upstreams(ws));
     found
@@ -49,7 +49,7 @@ fn a_service_is_answered_for_by_proxies_gateways_and_where_entries_lead() {
     scene.done(entry(
         json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [{"Name": "db"}, {"Name": "gone"}]}),
     ));
-    assert_eq!(why(&scene, "db"), Some(Unanswered::Outside("db".into())), "nobody runs the gateway");
+    assert_eq!(why(&scene, "db"), Some(Unanswered::Outside("db".into())), "the gateway has no instances");
     scene.done(with_service("n", NodeService { kind: "terminating-gateway".into(), ..service("exit") }));
     assert_eq!(why(&scene, "db"), None);
     let vain = scene.store.snapshot().led_in_vain("dc1");

@@ -18,13 +18,13 @@ fn remove(name: &str) -> Command {
     Command::Deregister(DeregisterRequest { node: "n".into(), service_id: name.into(), ..Default::default() })
 }
 
-/// The virtual address of a service.
+/// Returns the virtual IP of a service.
 fn address(scene: &Scene, name: &str) -> Option<String> {
     let (_, found) = scene.ask(|snapshot, ws| snapshot.virtual_ip(ws, "", name));
     found.and_then(|row| row.address()).map(|address| address.to_string())
 }
 
-/// The virtual address that an instance shows.
+/// Returns the virtual IP in an instance's tagged addresses.
 fn shown(scene: &Scene, id: &str) -> Option<String> {
     let row = scene.store.snapshot().instance("n", id)?;
     row.tagged_addresses.as_ref()?.get(TAGGED).map(|tagged| format!("{}:{}", tagged.address, tagged.port))
@@ -67,7 +67,7 @@ fn an_address_is_given_back_with_the_last_of_its_service_and_used_again() {
     // another name for the same instance
     scene.done(with_service("n", NodeService { id: "more".into(), ..native("most") }));
     assert_eq!((address(&scene, "more"), address(&scene, "most").as_deref()), (None, Some("240.0.0.4")));
-    // what left the mesh repeats what it was told
+    // An instance that left the mesh sends back its old tagged address.
     let tagged = scene.store.snapshot().instance("n", "db").expect("there").tagged_addresses.clone();
     scene.done(with_service("n", NodeService { tagged_addresses: tagged, ..service("db") }));
     assert_eq!(shown(&scene, "db"), None);
@@ -149,7 +149,7 @@ fn services_behind_terminating_gateways_have_addresses_which_the_gateways_show()
     };
     assert_eq!(address(&scene, "bank").as_deref(), Some("240.0.0.1"));
     assert_eq!((tags(&scene), address(&scene, "mail")), (vec!["consul-virtual:bank 240.0.0.1:80".to_owned()], None));
-    // who names all means those that are there without the mesh, and those that come
+    // A wildcard covers existing and future non-mesh services.
     entry(&mut scene, ConfigEntryOp::Upsert, led_to(&["*"]));
     assert_eq!((tags(&scene), address(&scene, "bank")), (Vec::new(), None));
     assert!(address(&scene, "mail").is_some());

@@ -2,7 +2,7 @@ use super::*;
 use futures::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-/// Watches a query; says whether it was woken and whether its result is current.
+/// Runs a query and returns its watch set.
 fn watch<T>(scene: &Scene, query: impl Fn(&Snapshot, &mut WatchSet) -> T) -> WatchSet {
     scene.store.read(|snapshot, ws| drop(query(snapshot, ws))).1
 }
@@ -53,7 +53,7 @@ fn a_prefix_wakes_for_every_key_below_it_and_for_deleted_trees() {
     assert!(!woken(&other));
 }
 
-/// What a real agent does with the same keys and writes.
+/// The expectations match a real Consul agent's behaviour for the same keys and writes.
 #[test]
 fn a_prefix_without_keys_wakes_for_the_nearest_branch_that_has_some() {
     let prefixes = ["config/app2/", "config/app1/y", "nothing/", "zeta/2", "zeta/", "config/appz/"];
@@ -232,8 +232,8 @@ fn a_read_that_is_overtaken_by_a_commit_runs_again() {
     assert_eq!(runs, 2);
 }
 
-/// Writers and readers at full speed: a result that says it is current is never older than what was already visible, and a
-/// sleeper is never left behind.
+/// Stress test with concurrent writers and readers: a result that is current is never older than a
+/// state that was already visible, and no watcher misses a wakeup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_watcher_misses_a_change_and_no_stale_result_calls_itself_current() {
     const WRITES: u64 = 3_000;
