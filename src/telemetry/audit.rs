@@ -1,7 +1,8 @@
-//! The audit log: who did what, when, from where, and with which result, one JSON object a line (`docs/audit.md`).
+//! The audit log, with one JSON object per line (`docs/audit.md`).
 //!
-//! An operation that changes something is written twice, when it begins and when it is complete; one that was denied at
-//! least when it is complete. Callers are named by the accessor id of their token, never by the secret.
+//! A write operation is logged twice, when it starts and when it completes. A denied operation is
+//! logged at least on completion. Callers are identified by their token's accessor ID, never by its
+//! secret.
 
 use super::logging::{LogFile, Rotation};
 use super::metrics::{self, Counter};
@@ -15,47 +16,47 @@ use std::time::SystemTime;
 
 static EVENTS: Counter = Counter::new("audit.events");
 
-/// What to write, and where to.
+/// Selects which operations are logged, and where.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// Calls that arrive at the server port are written as well.
+    /// Whether to log requests that arrive on the RPC port.
     pub rpc: bool,
-    /// Operations that change nothing are written too, and not only when they are denied.
+    /// Whether to log all reads, instead of only denied ones.
     pub reads: bool,
-    /// The files by name; without one nothing is written.
+    /// Named log files. If empty, the audit log is disabled.
     pub sinks: Vec<(String, Rotation)>,
 }
 
-/// Who asks for what.
+/// The request details in an audit record.
 #[derive(Clone, Debug, Serialize)]
 pub struct Request {
-    /// HTTP method, or `read` or `write` for a call.
+    /// The HTTP method, or `read` or `write` for an RPC.
     pub operation: String,
-    /// Path without parameters, or the name of the called method.
+    /// The URL path without its query, or the RPC method name.
     pub endpoint: String,
-    /// Address of the caller, or of the server that passes a call on; `@` on unix sockets.
+    /// Address of the caller, or of the server that forwarded the RPC. `@` for Unix sockets.
     pub remote_addr: String,
-    /// What the client says it is.
+    /// The `User-Agent` header.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub user_agent: String,
-    /// The host that the client asked.
+    /// The `Host` header.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub host: String,
-    /// Parameters, without the token.
+    /// Query parameters, excluding the token.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub query_params: BTreeMap<String, Vec<String>>,
 }
 
-/// The way by which an operation came.
+/// The interface through which an operation arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum EventType {
     /// The HTTP API.
     #[serde(rename = "HTTPEvent")]
     Http,
-    /// The server port.
+    /// The RPC port.
     #[serde(rename = "RPCEvent")]
     Rpc,
-    /// A proxy of the mesh that runs in the agent.
+    /// A mesh proxy running inside the agent.
     #[serde(rename = "MeshEvent")]
     Mesh,
 }
@@ -80,7 +81,7 @@ struct Payload<'a> {
     stage: &'static str,
 }
 
-/// Who it was: the owner of a token, or of a certificate of the mesh.
+/// The caller's identity: an ACL token's accessor ID, or a mesh certificate's SPIFFE ID.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Auth<'a> {
@@ -98,7 +99,7 @@ struct Response<'a> {
 struct Sink {
     name: String,
     file: LogFile,
-    /// The last line could not be written.
+    /// Whether the last write failed.
     failing: bool,
 }
 
@@ -111,10 +112,11 @@ pub struct Auditor {
 static CURRENT: ArcSwapOption<Auditor> = ArcSwapOption::const_empty();
 
 impl Auditor {
-    /// Opens all files.
+    /// Opens all sinks.
     ///
     /// # Errors
-    /// `audit sink "x": open /var/log/audit.json: permission denied`
+    /// Returns an error if a file cannot be opened, such as `audit sink "x": open
+    /// /var/log/audit.json: permission denied`.
     pub fn open(settings: Settings) -> Result<Auditor, String> {
         let sinks = settings.sinks.iter().map(|(name, rotation)| {
             let file = LogFile::open(rotation.clone()).map_err(|error| format!("audit sink {name:?}: {error}"))?;
@@ -124,18 +126,18 @@ impl Auditor {
         Ok(Auditor { settings, sinks })
     }
 
-    /// Whether operations of this kind are written from their beginning on.
+    /// Returns whether operations of this kind are logged when they start.
     pub fn follows(&self, kind: EventType, write: bool) -> bool {
         self.covers(kind) && (write || self.settings.reads)
     }
 
-    /// Whether denied operations of this kind are written.
+    /// Returns whether denied operations of this kind are logged.
     pub fn covers(&self, kind: EventType) -> bool {
         kind != EventType::Rpc || self.settings.rpc
     }
 
     fn write(&self, line: &Line<'_>) {
-        let mut text = serde_json::to_vec(line).expect("texts are JSON");
+        let mut text = serde_json::to_vec(line).expect("audit records serialize to JSON");
         text.push(b'\n');
         EVENTS.add(1);
         for sink in self.sinks.lock().iter_mut() {
@@ -144,7 +146,7 @@ impl Auditor {
         }
     }
 
-    /// Opens the files again that another program has moved.
+    /// Reopens any file that another program has moved.
     fn reopen(&self) {
         for sink in self.sinks.lock().iter_mut() {
             if let Err(error) = sink.file.reopen() {
@@ -155,19 +157,19 @@ impl Auditor {
 }
 
 impl Sink {
-    /// Counts failures, and says when they begin and end.
+    /// Counts failed writes, and logs when the sink starts or stops failing.
     fn note(&mut self, result: std::io::Result<()>) {
         let name = &self.name;
         match result {
             Ok(()) if self.failing => {
                 self.failing = false;
-                tracing::info!(target: "agent.audit", sink = %name, "audit log can be written again");
+                tracing::info!(target: "agent.audit", sink = %name, "audit log is writable again");
             }
             Ok(()) => {}
             Err(error) => {
                 metrics::counter_labels("audit.sink.failed", 1, &[("sink", name)]);
                 if !self.failing {
-                    tracing::error!(target: "agent.audit", sink = %name, error = %error, "audit log cannot be written");
+                    tracing::error!(target: "agent.audit", sink = %name, error = %error, "failed to write audit log");
                 }
                 self.failing = true;
             }
@@ -175,10 +177,10 @@ impl Sink {
     }
 }
 
-/// Opens the audit log of this process in place of the one that was open; without sinks there is none.
+/// Replaces the process-wide audit log, or disables it if there are no sinks.
 ///
 /// # Errors
-/// As [`Auditor::open`]; the old one stays.
+/// Returns an error if a sink cannot be opened. The previous audit log then stays active.
 pub fn configure(settings: Settings) -> Result<(), String> {
     let unchanged = CURRENT.load().as_ref().is_some_and(|current| current.settings == settings);
     if !unchanged {
@@ -188,12 +190,12 @@ pub fn configure(settings: Settings) -> Result<(), String> {
     Ok(())
 }
 
-/// Opens the files of the audit log again that another program has moved.
+/// Reopens any audit log file that another program has moved.
 pub fn reopen() {
     current().into_iter().for_each(|auditor| auditor.reopen());
 }
 
-/// The audit log, while there is one.
+/// Returns the audit log, if it is enabled.
 pub fn current() -> Option<Arc<Auditor>> {
     CURRENT.load_full()
 }
@@ -208,24 +210,25 @@ pub struct Trail {
     request: Request,
 }
 
-/// The present time as the lines have it.
+/// Returns the current time in the audit log's format.
 fn now() -> String {
     DateTime::<Local>::from(SystemTime::now()).to_rfc3339_opts(SecondsFormat::Micros, false)
 }
 
 impl Trail {
-    /// An operation that is written when it ends. `caller` is the accessor id of a token, in the mesh a SPIFFE id.
+    /// Creates an operation without logging it yet. `caller` is a token's accessor ID, or a SPIFFE
+    /// ID for mesh events.
     pub fn new(auditor: Arc<Auditor>, kind: EventType, caller: String, request: Request) -> Trail {
         Trail { auditor, id: uuid::Uuid::new_v4().to_string(), kind, began: now(), caller, request }
     }
 
-    /// Writes that it begins.
+    /// Logs the start of the operation.
     pub fn begin(self) -> Trail {
         self.write(&self.began, "OperationStart", None);
         self
     }
 
-    /// Writes how it ended; `error` is empty for success.
+    /// Logs the completion of the operation. `error` is empty on success.
     pub fn end(self, status: &str, error: &str) {
         self.write(&now(), "OperationComplete", Some(Response { status, error }));
     }
@@ -275,7 +278,7 @@ mod tests {
 
     #[test]
     fn an_operation_is_two_lines_with_one_id() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let path = folder.path().join("audit.json");
         let auditor = Arc::new(Auditor::open(settings(&path)).expect("a file"));
         assert!(auditor.follows(EventType::Http, true) && !auditor.follows(EventType::Http, false));
@@ -299,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_file_that_cannot_be_opened_is_named_with_its_sink() {
-        let error = Auditor::open(settings(Path::new("/nonexistent/audit.json"))).err().expect("no such folder");
+        let error = Auditor::open(settings(Path::new("/nonexistent/audit.json"))).err().expect("no such directory");
         assert_eq!(error, "audit sink \"main\": open /nonexistent/audit.json: no such file or directory");
     }
 }

@@ -1,5 +1,9 @@
-//! Metrics with interval aggregation and the log: formats, levels, files, live monitors; limits whose use is counted;
-//! the audit log.
+//! Metrics and logging.
+//!
+//! - [`metrics`]: counters, gauges and samples, with Prometheus and StatsD output.
+//! - [`logging`]: hclog-compatible output to the console, rotated files, syslog and live monitors.
+//! - [`audit`]: the audit log.
+//! - [`limits`]: counters of how often each resource limit is exceeded.
 
 pub mod audit;
 pub mod limits;

@@ -1,19 +1,19 @@
-//! The bounds on what others may ask of an agent, and how often each was reached: counter `limits.exceeded` with the label
-//! `limit` (`docs/limits.md` has them all with their values).
+//! Names of the resource limits that protect an agent. Each violation increments the
+//! `limits.exceeded` counter with the label `limit`. `docs/limits.md` lists the values.
 //!
-//! A bound that is a setting has the name of its key. The value stands where the bound is kept; here are the names alone.
+//! A configurable limit is named after its setting. Values are defined where they are enforced.
 
 use super::metrics;
 
-/// A bound whose use is counted.
+/// A resource limit whose violations are counted.
 #[derive(Debug)]
 pub struct Limit {
-    /// The label.
+    /// Value of the `limit` label.
     pub name: &'static str,
 }
 
 impl Limit {
-    /// Somebody asked for more and did not get it.
+    /// Records that the limit was exceeded.
     pub fn exceeded(&self) {
         metrics::counter_labels("limits.exceeded", 1, &[("limit", self.name)]);
     }
@@ -23,119 +23,120 @@ macro_rules! limits {
     ($($(#[$doc:meta])* $name:ident = $label:literal;)*) => {
         $($(#[$doc])* pub static $name: Limit = Limit { name: $label };)*
 
-        /// All of them.
+        /// Every limit.
         pub static ALL: &[&Limit] = &[$(&$name),*];
     };
 }
 
 limits! {
-    /// Connections of one client address to the HTTP API.
+    /// HTTP connections per client IP.
     HTTP_CONNECTIONS = "limits.http_max_conns_per_client";
-    /// Time of the TLS handshake of the HTTP API.
+    /// Duration of an HTTPS handshake.
     HTTPS_HANDSHAKE_TIME = "limits.https_handshake_timeout";
-    /// Requests of one client address to the HTTP API that are under way.
+    /// In-flight HTTP requests per client IP.
     HTTP_REQUESTS = "http.requests_per_client";
-    /// Bytes and number of the headers of a request.
+    /// Size and number of a request's headers.
     HTTP_HEADERS = "http_config.max_header_bytes";
     /// Time from the first byte of a request to the end of its headers.
     HTTP_HEADER_TIME = "http.header_time";
-    /// Pauses and pace of a request's body.
+    /// Stalls and minimum transfer rate of a request body.
     HTTP_BODY_TIME = "http.body_time";
-    /// Time in which a client takes nothing of its answer.
+    /// Time a client may go without reading any of its response.
     HTTP_WRITE_TIME = "http.write_time";
-    /// Bytes of a body without a limit of its own.
+    /// Default size limit for a request body.
     HTTP_BODY_BYTES = "http.body_bytes";
-    /// Bytes of the bodies of all requests that are under way, and of those of one client.
+    /// Total size of in-flight request bodies, overall and per client.
     HTTP_BODIES = "http.bodies";
-    /// Bytes of answers that clients have not read yet.
+    /// Total size of responses that clients have not yet read.
     HTTP_ANSWERS = "http.answers";
-    /// Nesting of a JSON body.
+    /// Nesting depth of a JSON body.
     HTTP_JSON_DEPTH = "http.json_depth";
-    /// Values in a JSON body.
+    /// Number of values in a JSON body.
     HTTP_JSON_VALUES = "http.json_values";
-    /// Length and comparisons of a filter expression.
+    /// Length of a filter expression and its number of comparisons.
     FILTER_SIZE = "filter.size";
-    /// Patterns of an expression, their bytes and the memory of each.
+    /// Number, length and compiled size of a filter's regular expressions.
     FILTER_PATTERNS = "filter.patterns";
-    /// Time that it takes to go through rows with an expression.
+    /// Time to evaluate a filter on all rows.
     FILTER_TIME = "filter.time";
-    /// Bytes of a key's value.
+    /// Size of a KV value.
     KV_VALUE = "limits.kv_max_value_size";
-    /// Bytes of a transaction.
+    /// Size of a transaction.
     TXN_BYTES = "limits.txn_max_req_len";
-    /// Operations of a transaction.
+    /// Number of operations in a transaction.
     TXN_OPERATIONS = "http.txn_operations";
-    /// Endpoints that are switched off.
+    /// Requests to blocked endpoints.
     BLOCKED_ENDPOINTS = "http_config.block_endpoints";
-    /// Networks that may write.
+    /// Writes from networks that are not allowed to write.
     WRITE_NETWORKS = "http_config.allow_write_http_from";
-    /// Log lines that wait for one who watches the log.
+    /// Log lines buffered for a monitor.
     MONITOR_LINES = "log.monitor_lines";
-    /// Time of the first byte and of the TLS handshake on the server port.
+    /// Time to the first byte and for the TLS handshake on the RPC port.
     RPC_HANDSHAKE_TIME = "limits.rpc_handshake_timeout";
-    /// Connections of one address to the server port.
+    /// RPC connections per client IP.
     RPC_CONNECTIONS = "limits.rpc_max_conns_per_client";
-    /// Bytes of one request on the server port.
+    /// Size of an RPC request.
     RPC_REQUEST_BYTES = "rpc.request_bytes";
-    /// Nesting of a request on the server port.
+    /// Nesting depth of an RPC request.
     RPC_REQUEST_DEPTH = "rpc.request_depth";
     /// Memory that the values of an RPC request take once decoded.
     RPC_REQUEST_VALUES = "rpc.request_values";
-    /// Time from the first to the last byte of a request on the server port.
+    /// Time from the first to the last byte of an RPC request.
     RPC_REQUEST_TIME = "rpc.request_time";
-    /// Time of a connection to the server port without a certificate, for a first one.
+    /// Lifetime of an RPC connection that has no client certificate and is requesting its first
+    /// one.
     RPC_JOINING_TIME = "rpc.joining_time";
-    /// Certificates that are signed in a second.
+    /// Certificates signed per second.
     CA_SIGNING = "connect.ca_config.csr_max_per_second";
-    /// Streams of one session on the server port, and those that wait to be taken up.
+    /// Open and not yet accepted streams per RPC session.
     RPC_SESSION_STREAMS = "rpc.session_streams";
-    /// Streams of all sessions on the server port.
+    /// Streams across all RPC sessions.
     RPC_PORT_STREAMS = "rpc.port_streams";
-    /// Bytes that a session's requests and answers hold.
+    /// Memory held by a session's requests and responses.
     RPC_SESSION_BYTES = "rpc.session_bytes";
-    /// Time in which a peer takes nothing, or too little, of what it asked for.
+    /// Time an RPC peer may stall or read its response too slowly.
     RPC_WRITE_TIME = "rpc.write_time";
-    /// What a gossip packet unpacks to.
+    /// Decompressed size of a gossip packet.
     GOSSIP_PACKET = "gossip.packet_bytes";
-    /// Nesting of a gossip packet.
+    /// Nesting depth of a gossip packet.
     GOSSIP_NESTING = "gossip.packet_nesting";
-    /// Streams to the gossip port, of all and of one source.
+    /// Gossip TCP streams, overall and per source.
     GOSSIP_STREAMS = "gossip.streams";
-    /// Bytes of one stream to the gossip port, and of all of them together.
+    /// Size of gossip TCP streams, individually and in total.
     GOSSIP_STREAM_BYTES = "gossip.stream_bytes";
-    /// Time that a stream to the gossip port may take.
+    /// Duration of a gossip TCP stream.
     GOSSIP_STREAM_TIME = "gossip.stream_time";
-    /// Messages that wait to be passed on.
+    /// Messages queued for broadcast.
     GOSSIP_QUEUE = "gossip.queue";
-    /// Members that a pool knows.
+    /// Members in a gossip pool.
     GOSSIP_MEMBERS = "gossip.members";
-    /// Questions that wait for a leader or a recursor.
+    /// DNS queries waiting for the leader or a recursor.
     DNS_WAITING = "dns.waiting";
-    /// TCP connections to the DNS server, of all and of one client.
+    /// DNS TCP connections, overall and per client.
     DNS_CONNECTIONS = "dns.connections";
-    /// Time that a TCP client of the DNS server may stay silent.
+    /// Idle time of a DNS TCP connection.
     DNS_IDLE = "dns.tcp_idle";
     /// Connections to the gRPC ports.
     GRPC_CONNECTIONS = "grpc.connections";
-    /// Connections to a listener of a proxy, of all and of one address.
+    /// Connections to a proxy listener, overall and per client IP.
     PROXY_CONNECTIONS = "proxy.connections";
-    /// Handshakes with a proxy that are under way.
+    /// In-flight TLS handshakes with a proxy.
     PROXY_HANDSHAKES = "proxy.handshakes";
-    /// Time of the handshake with a proxy.
+    /// Duration of a TLS handshake with a proxy.
     PROXY_HANDSHAKE_TIME = "proxy.handshake_time";
-    /// Bytes of the head of a request to a proxy.
+    /// Size of the headers of a request to a proxy.
     PROXY_HEADERS = "proxy.header_bytes";
-    /// Bytes and nesting of one entry of the log.
+    /// Size and nesting depth of a Raft log entry.
     COMMAND = "raft.command";
-    /// Series of metrics with labels.
+    /// Number of metric series with labels.
     METRIC_SERIES = "telemetry.series";
-    /// Bytes of one record of a snapshot.
+    /// Size of a snapshot record.
     SNAPSHOT_RECORD = "snapshot.record_bytes";
-    /// Bytes of the small members of a snapshot archive.
+    /// Size of the small files in a snapshot archive.
     SNAPSHOT_MEMBER = "snapshot.member_bytes";
-    /// How much a snapshot archive unpacks to.
+    /// Decompressed size of a snapshot archive.
     SNAPSHOT_SIZE = "snapshot.unpacked_bytes";
-    /// Sizes and numbers of what another cluster sends.
+    /// Size and number of the items that a cluster peer sends.
     PEER_INPUT = "peering.input";
 }
 

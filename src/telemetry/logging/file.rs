@@ -6,34 +6,34 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Permissions of the agent's log.
+/// File mode of the agent's log.
 pub const MODE: u32 = 0o640;
 
-/// Time between two looks whether the path still leads to the open file.
+/// Interval between checks that the path still refers to the open file.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Where to log and when to rotate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rotation {
-    /// The active file.
+    /// Path of the active file.
     pub path: PathBuf,
-    /// Age at which it is rotated; zero for never.
+    /// Age at which the file is rotated. Zero disables this.
     pub duration: Duration,
-    /// Size at which it is rotated; 0 for never.
+    /// Size in bytes at which the file is rotated. 0 disables this.
     pub bytes: u64,
-    /// Rotated files to keep: 0 all, negative none.
+    /// Number of rotated files to keep. 0 keeps all and a negative value keeps none.
     pub max_files: i64,
     /// Permissions of a new file.
     pub mode: u32,
 }
 
 impl Rotation {
-    /// The active file of a configured path: a directory (a path that ends in `/`) gets `consul.log`.
+    /// Returns the log file path for a configured value, appending `consul.log` if it ends in `/`.
     pub fn path_of(configured: &str) -> PathBuf {
         if configured.ends_with('/') { Path::new(configured).join("consul.log") } else { configured.into() }
     }
 
-    /// Name without extension, and the extension with its dot (`.log` when there is none).
+    /// Returns the file stem and the extension with its dot, which defaults to `.log`.
     fn name_parts(&self) -> (String, String) {
         let part = |part: Option<&std::ffi::OsStr>| part.map(|part| part.to_string_lossy().into_owned());
         let extension =
@@ -42,7 +42,7 @@ impl Rotation {
     }
 }
 
-/// An open log file. Whatever fails, the next line is tried again.
+/// An open log file. After any failure, the next write tries again.
 pub struct LogFile {
     rotation: Rotation,
     file: File,
@@ -50,11 +50,12 @@ pub struct LogFile {
     identity: (u64, u64),
     created: SystemTime,
     written: u64,
-    /// False for devices and pipes: renaming one would take it away from everybody, opening one again may never end.
+    /// False for devices and pipes, which must not be renamed (others use them) or reopened (that
+    /// could block forever).
     is_file: bool,
-    /// When its path was last looked at.
+    /// When the path was last checked.
     looked: Option<SystemTime>,
-    /// The last line was cut off, by a full disk as a rule.
+    /// Whether the last line was only partly written, usually because the disk was full.
     torn: bool,
 }
 
@@ -62,7 +63,7 @@ impl LogFile {
     /// Opens the active file for append.
     ///
     /// # Errors
-    /// What the system said, with the path.
+    /// Returns an error that includes the path if the file cannot be opened.
     pub fn open(rotation: Rotation) -> io::Result<LogFile> {
         let file = open_active(&rotation.path, rotation.mode)?;
         let metadata = file.metadata()?;
@@ -78,10 +79,11 @@ impl LogFile {
         })
     }
 
-    /// Appends a line to the file at the path, after a rotation if one is due.
+    /// Appends a line, rotating the file first if that is due.
     ///
     /// # Errors
-    /// The line is not in the file, or it is in the old one because there is no new one.
+    /// Returns an error if the write fails. Also returns one if reopening or rotating fails, in
+    /// which case the line goes to the old file.
     pub fn write(&mut self, line: &[u8], now: SystemTime) -> io::Result<()> {
         let active = self.stay_active(now);
         append(&mut self.file, line, &mut self.torn)?;
@@ -101,19 +103,19 @@ impl LogFile {
         if self.is_file && (too_big || too_old) { self.rotate(now) } else { Ok(()) }
     }
 
-    /// Opens the file at the path when that is no longer the open one: another program has moved or deleted it.
+    /// Reopens the path if another program has moved or deleted the file.
     ///
     /// # Errors
-    /// There is none and none can be made; the old one stays open.
+    /// Returns an error if a new file cannot be opened. The old one then stays open.
     pub fn reopen(&mut self) -> io::Result<()> {
         if !self.is_file {
             return Ok(());
         }
         match std::fs::metadata(&self.rotation.path) {
-            // it may have been cut instead of moved
+            // The file may have been truncated in place.
             Ok(found) if (found.dev(), found.ino()) == self.identity => self.written = found.len(),
             Ok(found) if !found.is_file() => {
-                return Err(io::Error::other(format!("{} is no file any more", self.rotation.path.display())));
+                return Err(io::Error::other(format!("{} is no longer a regular file", self.rotation.path.display())));
             }
             _ => *self = LogFile::open(self.rotation.clone())?,
         }
@@ -129,7 +131,7 @@ impl LogFile {
         match LogFile::open(self.rotation.clone()) {
             Ok(next) => *self = LogFile { created: now, looked, ..next },
             Err(error) => {
-                // the open file gets its name back, and the next line tries again
+                // Undo the rename. The next write retries the rotation.
                 std::fs::rename(archived, &self.rotation.path)?;
                 return Err(error);
             }
@@ -149,7 +151,7 @@ impl LogFile {
         rotated.into_iter().take(surplus).try_for_each(|(_, path)| std::fs::remove_file(path))
     }
 
-    /// Rotated files with the time in their names.
+    /// Returns the rotated files with the timestamps from their names.
     fn rotated(&self) -> io::Result<Vec<(u128, PathBuf)>> {
         let (name, extension) = self.rotation.name_parts();
         let directory = self.rotation.path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -162,7 +164,8 @@ impl LogFile {
     }
 }
 
-/// Writes a line. What a failure has cut off ends with its own line, so that the next one can be read.
+/// Writes a line. If the previous one was torn, terminates it first so that this one stays
+/// readable.
 fn append(file: &mut impl Write, line: &[u8], torn: &mut bool) -> io::Result<()> {
     if *torn {
         file.write_all(b"\n")?;
@@ -188,7 +191,7 @@ fn open_active(path: &Path, mode: u32) -> io::Result<File> {
     opened.map_err(|error| io::Error::new(error.kind(), format!("open {}: {}", path.display(), plain(&error))))
 }
 
-/// The words of a system error without the number.
+/// Formats an OS error in lower case without its error number.
 fn plain(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or(&text);
@@ -263,7 +266,7 @@ mod tests {
         assert_eq!((read(&moved), read(&path)), ("one\n".to_owned(), "two\n".to_owned()));
         std::fs::remove_file(&path).expect("deleted");
         file.write(b"three\n", at(2)).expect("written");
-        assert_eq!(read(&path), "three\n", "nobody had to tell");
+        assert_eq!(read(&path), "three\n", "the deletion is detected without a reopen");
     }
 
     #[test]
@@ -274,7 +277,7 @@ mod tests {
         let mut file = open(&folder, "agent.log", 4, 0, 0);
         file.write(b"one\n", at(1)).expect("written");
         std::fs::rename(&folder, &away).expect("moved");
-        assert!(file.write(b"two\n", at(3)).is_err(), "there is no folder");
+        assert!(file.write(b"two\n", at(3)).is_err(), "the directory is missing");
         assert_eq!(std::fs::read(away.join("agent.log")).expect("read"), b"one\ntwo\n");
         std::fs::rename(&away, &folder).expect("moved back");
         file.write(b"three\n", at(5)).expect("written");
@@ -282,7 +285,7 @@ mod tests {
         assert_eq!(names(&folder).len(), 2);
     }
 
-    /// A disk with so much room.
+    /// A fake disk with its contents and capacity.
     struct Disk(Vec<u8>, usize);
 
     impl Write for Disk {

@@ -1,4 +1,4 @@
-//! Lines of the log: hclog's text and JSON (`spec/cli.md` 10.5).
+//! Formats log records in hclog's text and JSON formats (`spec/cli.md` 10.5).
 
 use chrono::{DateTime, Local};
 use serde_json::{Map, Value};
@@ -7,34 +7,35 @@ use std::fmt::{self, Write};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level};
 
-/// A value of a pair. Texts are quoted where needed; an empty one is shown as `""`, an empty printed value as nothing.
+/// The value of a log field. Values are quoted when needed. An empty string is shown as `""` and an
+/// empty formatted value as nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Pair {
     /// A string field.
     Text(String),
-    /// What `%value` or `?value` printed.
+    /// The output of `%value` or `?value`.
     Printed(String),
-    /// A number or a flag.
+    /// A number or boolean.
     Plain(Value),
 }
 
-/// A log record, independent of its form.
+/// A log record, independent of the output format.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// When.
+    /// Time of the event.
     pub time: DateTime<Local>,
-    /// How bad.
+    /// Severity.
     pub level: Level,
     /// Dotted logger name.
     pub module: String,
-    /// Message.
+    /// The log message.
     pub message: String,
-    /// Pairs in the order given.
+    /// Key-value fields in their original order.
     pub pairs: Vec<(String, Pair)>,
 }
 
 impl Record {
-    /// The record of an event that happens now.
+    /// Creates a record from a tracing event, with the current time.
     pub fn of(event: &Event<'_>) -> Record {
         let mut record = Record {
             time: Local::now(),
@@ -47,7 +48,7 @@ impl Record {
         record
     }
 
-    /// What the log has to say of itself.
+    /// Creates a record about the logging system itself.
     pub fn own(level: Level, message: &str, error: Option<String>) -> Record {
         let pairs = error.into_iter().map(|error| ("error".to_owned(), Pair::Text(error))).collect();
         Record { time: Local::now(), level, module: "agent".to_owned(), message: message.to_owned(), pairs }
@@ -60,7 +61,7 @@ impl Record {
         }
     }
 
-    /// The text line with its newline.
+    /// Formats the record as a text line, including the newline.
     pub fn text(&self) -> String {
         let mut line = self.time.format("%Y-%m-%dT%H:%M:%S%.3f").to_string();
         line.push_str(&zone(&self.time, "%z"));
@@ -75,7 +76,7 @@ impl Record {
         line
     }
 
-    /// The JSON object, its keys sorted, with a newline.
+    /// Formats the record as a JSON line with sorted keys.
     pub fn json(&self) -> String {
         let mut time = self.time.format("%Y-%m-%dT%H:%M:%S%.6f").to_string();
         time.push_str(&zone(&self.time, "%:z"));
@@ -119,17 +120,17 @@ impl Visit for Record {
     }
 }
 
-/// `Z`, or the offset in the given format.
+/// Returns `Z` for UTC, or the offset in the given format.
 fn zone(time: &DateTime<Local>, format: &str) -> String {
     if time.offset().local_minus_utc() == 0 { "Z".into() } else { time.format(format).to_string() }
 }
 
-/// Our own targets are logger names; those of libraries become one.
+/// Maps a tracing target to a logger name. Library targets become `agent.<crate>`.
 fn module_name(target: &str) -> String {
     if is_own(target) { target.to_owned() } else { format!("agent.{}", target.split("::").next().unwrap_or(target)) }
 }
 
-/// The target names a logger of this house.
+/// Returns whether a target is one of Tribune's loggers, as opposed to a library's.
 pub fn is_own(target: &str) -> bool {
     matches!(target.split('.').next(), Some("agent" | "proxy"))
 }
@@ -154,13 +155,14 @@ fn needs_quotes(text: &str) -> bool {
     text.chars().any(|c| c.is_whitespace() || c == '"' || c == '=' || is_hidden(c))
 }
 
-/// What others bring into a log must not steer the terminal that shows it, nor look like another line.
+/// Returns whether a character must be escaped to prevent log injection: terminal control sequences
+/// or forged lines.
 fn is_hidden(c: char) -> bool {
     let formats = ['\u{200b}'..='\u{200f}', '\u{2028}'..='\u{202e}', '\u{2060}'..='\u{206f}'];
     c.is_control() || c == '\u{feff}' || formats.iter().any(|range| range.contains(&c))
 }
 
-/// A text of the log itself: its lines and columns stay, all else that is hidden is shown.
+/// Escapes control and invisible characters, except newlines and tabs.
 fn escaped(text: &str) -> Cow<'_, str> {
     let harmful = |c: char| is_hidden(c) && !matches!(c, '\n' | '\t');
     if !text.contains(harmful) {
@@ -178,7 +180,7 @@ fn push_escaped(out: &mut String, c: char) {
     let _ = if code < 0x80 { write!(out, "\\x{code:02x}") } else { write!(out, "\\u{code:04x}") };
 }
 
-/// Go's `strconv.Quote`.
+/// Quotes a string like Go's `strconv.Quote`.
 fn quote(text: &str) -> String {
     let mut out = String::from('"');
     for c in text.chars() {
@@ -265,7 +267,7 @@ mod tests {
         let keys: Vec<&String> = value.as_object().expect("an object").keys().collect();
         assert_eq!(keys, ["@level", "@message", "@module", "@timestamp", "b", "n"]);
         assert_eq!((&value["@level"], &value["n"]), (&"info".into(), &3.into()));
-        let time = value["@timestamp"].as_str().expect("a text");
+        let time = value["@timestamp"].as_str().expect("a string");
         assert_eq!(time.len() - time.find('.').expect("a fraction") - 1, if time.ends_with('Z') { 7 } else { 12 });
     }
 }

@@ -1,8 +1,8 @@
-//! The log: hclog's text and JSON lines on tracing (`spec/cli.md` 10.5).
+//! Logging: a `tracing` subscriber that writes hclog's text and JSON formats (`spec/cli.md` 10.5).
 //!
-//! The target of an event is the logger's name: `tracing::info!(target: "agent.server", service = %id, "Synced service")`.
-//! Events of libraries are shown only when they are errors. Lines go to stdout, and where configured to a file and to
-//! syslog; monitors get their own copies at their own level.
+//! An event's target is the logger name, as in `tracing::info!(target: "agent.server", service =
+//! %id, "Synced service")`. Library events are logged only at the error level. Lines go to stdout
+//! and, if configured, to a file and syslog. Each monitor receives lines at its own level.
 
 mod file;
 mod format;
@@ -22,22 +22,22 @@ use tokio::sync::mpsc;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Lines that a slow monitor may lag behind; more are dropped.
+/// Number of lines buffered for a slow monitor. Further lines are dropped.
 pub const MONITOR_BUFFER: usize = 512;
 
-/// Lines held back until the banner is out.
+/// Maximum number of lines buffered until the startup banner is printed.
 const HELD_LINES: usize = 1024;
 
-/// Where the log goes and how it looks.
+/// Log outputs and format.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Lowest level shown.
+    /// Minimum level to log.
     pub level: Level,
-    /// One JSON object a line.
+    /// Whether to log one JSON object per line.
     pub json: bool,
-    /// A file with rotation.
+    /// Optional log file with rotation.
     pub file: Option<Rotation>,
-    /// Syslog facility, when syslog is on.
+    /// Syslog facility, if syslog is enabled.
     pub syslog_facility: Option<String>,
 }
 
@@ -47,7 +47,7 @@ impl Default for Settings {
     }
 }
 
-/// All outputs of the log.
+/// Dispatches log records to all outputs.
 pub struct Hub {
     level: AtomicUsize,
     most_verbose: AtomicUsize,
@@ -60,7 +60,7 @@ struct Outputs {
     held: Option<Vec<String>>,
     console: Box<dyn Write + Send>,
     file: Option<LogFile>,
-    /// The last line could not be written to the file.
+    /// Whether the last write to the file failed.
     file_fails: bool,
     syslog: Option<Syslog>,
 }
@@ -71,7 +71,7 @@ struct MonitorSink {
     lines: mpsc::Sender<String>,
 }
 
-/// Verbosity as a number: 1 for errors up to 5 for traces.
+/// Returns a level's verbosity, from 1 (error) to 5 (trace).
 fn verbosity(level: Level) -> usize {
     match level {
         Level::ERROR => 1,
@@ -83,10 +83,10 @@ fn verbosity(level: Level) -> usize {
 }
 
 impl Hub {
-    /// Opens the outputs. Lines are held back until [`Hub::release`].
+    /// Opens the outputs. Console lines are buffered until [`Hub::release`].
     ///
     /// # Errors
-    /// What could not be opened.
+    /// Returns an error if the log file or syslog cannot be opened.
     pub fn open(settings: &Settings, console: Box<dyn Write + Send>) -> std::io::Result<Hub> {
         let file = settings.file.clone().map(LogFile::open).transpose()?;
         let syslog = settings.syslog_facility.as_deref().map(Syslog::open).transpose()?;
@@ -99,7 +99,7 @@ impl Hub {
         })
     }
 
-    /// Shows the lines held back, and all that follow at once.
+    /// Flushes the buffered lines to the console and stops buffering.
     pub fn release(&self) {
         let mut outputs = self.outputs.lock();
         for line in outputs.held.take().into_iter().flatten() {
@@ -108,7 +108,7 @@ impl Hub {
         let _ = outputs.console.flush();
     }
 
-    /// Opens the log file again if another program has moved it.
+    /// Reopens the log file if another program has moved it.
     pub fn reopen(&self) {
         let mut outputs = self.outputs.lock();
         if let Some(Err(error)) = outputs.file.as_mut().map(LogFile::reopen) {
@@ -116,15 +116,15 @@ impl Hub {
         }
     }
 
-    /// Says on the console when the log file begins to fail, and when it can be written again.
+    /// Reports on the console when writing to the log file starts or stops failing.
     fn note_file(&self, outputs: &mut Outputs, result: std::io::Result<()>) {
         let fails = result.is_err();
         if std::mem::replace(&mut outputs.file_fails, fails) == fails {
             return;
         }
         let record = match result {
-            Ok(()) => Record::own(Level::INFO, "log file can be written again", None),
-            Err(error) => Record::own(Level::ERROR, "log file cannot be written", Some(error.to_string())),
+            Ok(()) => Record::own(Level::INFO, "log file is writable again", None),
+            Err(error) => Record::own(Level::ERROR, "failed to write log file", Some(error.to_string())),
         };
         outputs.show(self.line(&record));
     }
@@ -133,13 +133,13 @@ impl Hub {
         if self.json { record.json() } else { record.text() }
     }
 
-    /// Changes the level of the log; monitors keep theirs.
+    /// Sets the log level. Monitors are not affected.
     pub fn set_level(&self, level: Level) {
         self.level.store(verbosity(level), Relaxed);
         self.refresh();
     }
 
-    /// Adds a live view.
+    /// Adds a live log monitor.
     pub fn monitor(&self, level: Level, json: bool) -> Monitor {
         let (sender, lines) = mpsc::channel(MONITOR_BUFFER);
         self.monitors.lock().push(MonitorSink { level, json, lines: sender });
@@ -147,7 +147,7 @@ impl Hub {
         Monitor { lines }
     }
 
-    /// Number of live views.
+    /// Returns the number of connected monitors.
     pub fn monitors(&self) -> usize {
         self.monitors.lock().iter().filter(|monitor| !monitor.lines.is_closed()).count()
     }
@@ -200,7 +200,7 @@ impl Hub {
 }
 
 impl Outputs {
-    /// Writes a line to the console, or holds it back until the banner is out.
+    /// Writes a line to the console, or buffers it until the startup banner is printed.
     fn show(&mut self, line: String) {
         match &mut self.held {
             Some(held) if held.len() < HELD_LINES => held.push(line),
@@ -212,7 +212,7 @@ impl Outputs {
     }
 }
 
-/// Connects tracing to a hub. Spans are not used in this house and cost nothing.
+/// A `tracing` subscriber that forwards events to a [`Hub`]. Spans are disabled.
 pub struct HubSubscriber(pub Arc<Hub>);
 
 impl Subscriber for HubSubscriber {
@@ -236,52 +236,52 @@ impl Subscriber for HubSubscriber {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// The hub of this process; before [`start`] it swallows everything.
+/// Returns the process-wide hub. Before [`start`] there is none, and events are discarded.
 fn hub() -> Option<&'static Arc<Hub>> {
     HUB.get()
 }
 
 static HUB: OnceLock<Arc<Hub>> = OnceLock::new();
 
-/// Opens the log of this process. Lines are held back until [`release`].
+/// Starts process-wide logging. Console lines are buffered until [`release`].
 ///
 /// # Errors
-/// What could not be opened, or that there is a log already.
+/// Returns an error if an output cannot be opened or logging was already started.
 pub fn start(settings: &Settings) -> std::io::Result<()> {
     let hub = Arc::new(Hub::open(settings, Box::new(std::io::stdout()))?);
-    let taken = || std::io::Error::other("the log was started before");
+    let taken = || std::io::Error::other("logging was already started");
     HUB.set(hub.clone()).map_err(|_| taken())?;
     tracing::subscriber::set_global_default(HubSubscriber(hub)).map_err(|_| taken())
 }
 
-/// Shows the lines held back, and all that follow at once.
+/// Flushes the buffered lines to the console and stops buffering.
 pub fn release() {
     hub().into_iter().for_each(|hub| hub.release());
 }
 
-/// Opens the log file again if another program has moved it.
+/// Reopens the log file if another program has moved it.
 pub fn reopen() {
     hub().into_iter().for_each(|hub| hub.reopen());
 }
 
-/// Changes the level of the log.
+/// Sets the log level.
 pub fn set_level(level: Level) {
     hub().into_iter().for_each(|hub| hub.set_level(level));
 }
 
-/// A live view of the log; dropping it ends the view.
+/// A live stream of log lines. Dropping it unsubscribes.
 pub struct Monitor {
     lines: mpsc::Receiver<String>,
 }
 
 impl Monitor {
-    /// The next line, with its newline; `None` when the log has ended.
+    /// Returns the next line with its newline, or `None` if logging has stopped.
     pub async fn next(&mut self) -> Option<String> {
         self.lines.recv().await
     }
 }
 
-/// Live log lines from `level` on, whatever the level of the log itself.
+/// Subscribes to log lines at `level` and above, regardless of the configured log level.
 pub fn monitor(level: Level, json: bool) -> Monitor {
     match hub() {
         Some(hub) => hub.monitor(level, json),
@@ -289,12 +289,12 @@ pub fn monitor(level: Level, json: bool) -> Monitor {
     }
 }
 
-/// Number of live views.
+/// Returns the number of connected monitors.
 pub fn monitors() -> usize {
     hub().map_or(0, |hub| hub.monitors())
 }
 
-/// Reads a level as the configuration and the API write it, in any case.
+/// Parses a case-insensitive level name from the configuration or the API.
 pub fn parse_level(text: &str) -> Option<Level> {
     match text.to_ascii_uppercase().as_str() {
         "TRACE" => Some(Level::TRACE),
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn a_log_file_that_fails_is_mentioned_once_and_the_log_goes_on() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let (logs, away) = (folder.path().join("logs"), folder.path().join("away"));
         std::fs::create_dir(&logs).expect("made");
         let path = logs.join("agent.log");
@@ -382,7 +382,7 @@ mod tests {
         hub.reopen();
         tracing::info!(target: "agent", "two");
         let shown = console.messages();
-        assert_eq!(shown, ["no such file or directory\"", "one", "log file can be written again", "two"]);
+        assert_eq!(shown, ["no such file or directory\"", "one", "log file is writable again", "two"]);
         assert!(std::fs::read_to_string(&path).expect("a new file").ends_with("two\n"));
     }
 
@@ -408,7 +408,7 @@ mod tests {
         assert_eq!(monitor.lines.len(), MONITOR_BUFFER - 1);
         assert!(console.messages().is_empty());
         drop(monitor);
-        tracing::debug!(target: "agent.dns", "nobody listens");
+        tracing::debug!(target: "agent.dns", "no subscribers");
         assert_eq!((hub.monitors(), hub.most_verbose.load(Relaxed)), (0, verbosity(Level::WARN)));
     }
 }

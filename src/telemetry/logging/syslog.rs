@@ -1,4 +1,4 @@
-//! The local syslog daemon over its unix datagram socket (RFC 3164 as local daemons take it).
+//! Logs to the local syslog daemon over its Unix datagram socket, in the local variant of RFC 3164.
 
 use super::format::Record;
 use std::io;
@@ -6,10 +6,10 @@ use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use tracing::Level;
 
-/// Where daemons listen.
+/// Standard syslog socket paths.
 const SOCKETS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
-/// Facilities by name, at their number.
+/// Facility names, indexed by facility code.
 const FACILITIES: [&str; 24] = [
     "KERN", "USER", "MAIL", "DAEMON", "AUTH", "SYSLOG", "LPR", "NEWS", "UUCP", "CRON", "AUTHPRIV", "FTP", "NTP",
     "AUDIT", "ALERT", "CLOCK", "LOCAL0", "LOCAL1", "LOCAL2", "LOCAL3", "LOCAL4", "LOCAL5", "LOCAL6", "LOCAL7",
@@ -23,10 +23,10 @@ pub struct Syslog {
 }
 
 impl Syslog {
-    /// Connects.
+    /// Connects to the local syslog daemon.
     ///
     /// # Errors
-    /// An unknown facility, or that no daemon listens.
+    /// Returns an error if the facility is unknown or no daemon is listening.
     pub fn open(facility: &str) -> io::Result<Syslog> {
         let facility = facility_number(facility).ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidInput, format!("invalid syslog facility: {facility}"))
@@ -40,7 +40,7 @@ impl Syslog {
         let syslog = Syslog { socket, paths, facility };
         match syslog.reaches() {
             true => Ok(syslog),
-            false => Err(io::Error::new(io::ErrorKind::NotConnected, "no syslog daemon listens")),
+            false => Err(io::Error::new(io::ErrorKind::NotConnected, "no syslog daemon is listening")),
         }
     }
 
@@ -48,7 +48,8 @@ impl Syslog {
         self.paths.iter().any(|path| self.socket.connect(path).is_ok())
     }
 
-    /// Sends a record; a daemon that does not keep up misses it, one that was started again gets it.
+    /// Sends a record. Drops it if the socket buffer is full, and reconnects if the daemon has
+    /// restarted.
     pub fn write(&self, record: &Record, line: &str) {
         let message = message(self.facility, std::process::id(), record, line);
         let gone = self.socket.send(message.as_bytes()).is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock);
@@ -62,7 +63,7 @@ fn facility_number(name: &str) -> Option<usize> {
     FACILITIES.iter().position(|facility| facility.eq_ignore_ascii_case(name))
 }
 
-/// `<priority>time tag[pid]: line without its time and level`.
+/// Formats `<priority>time tag[pid]: line`, with the line's own time and level removed.
 fn message(facility: usize, pid: u32, record: &Record, line: &str) -> String {
     let severity = match record.level {
         Level::ERROR => 3,
@@ -84,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_daemon_that_was_started_again_gets_the_next_record() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let path = folder.path().join("log");
         let daemon = UnixDatagram::bind(&path).expect("a socket");
         let syslog = Syslog::connect(3, vec![path.clone()]).expect("it listens");

@@ -1,14 +1,14 @@
-//! One distribution under concurrent writers: sharded atomics that a collector drains at the end of an interval.
+//! A lock-free distribution: sharded atomics that the collector drains at the end of each interval.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// Shards of a cell; more only cost memory where few threads run.
+/// Number of shards per cell. More would waste memory on hosts with few threads.
 const SHARDS: usize = 4;
 
-/// Values that the window of recent values keeps.
+/// Capacity of the ring of recent values.
 const RECENT: usize = 512;
 
-/// What an interval, or a lifetime, knows of a distribution.
+/// Aggregate statistics of a distribution over an interval or its lifetime.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Totals {
     /// Number of values.
@@ -24,10 +24,10 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Nothing recorded.
+    /// The totals of an empty distribution.
     pub const EMPTY: Totals = Totals { count: 0, sum: 0.0, squares: 0.0, min: f64::INFINITY, max: f64::NEG_INFINITY };
 
-    /// Folds another set of values in.
+    /// Adds another set of totals to this one.
     pub fn merge(&mut self, other: &Totals) {
         self.count += other.count;
         self.sum += other.sum;
@@ -58,7 +58,7 @@ impl Shard {
     }
 }
 
-/// Changes an `f64` kept as bits, unless the change would change nothing.
+/// Atomically updates an `f64` stored as bits, skipping the write if the value is unchanged.
 fn change(cell: &AtomicU64, with: impl Fn(f64) -> f64) {
     let _ = cell.fetch_update(Relaxed, Relaxed, |bits| {
         let next = with(f64::from_bits(bits)).to_bits();
@@ -66,14 +66,14 @@ fn change(cell: &AtomicU64, with: impl Fn(f64) -> f64) {
     });
 }
 
-/// The distribution of the running interval.
+/// The distribution of the current interval.
 pub struct Cell {
     shards: [Shard; SHARDS],
     recent: std::sync::OnceLock<Box<Recent>>,
 }
 
 impl Cell {
-    /// An empty distribution.
+    /// Creates an empty distribution.
     pub fn new() -> Cell {
         Cell { shards: [const { Shard::new() }; SHARDS], recent: std::sync::OnceLock::new() }
     }
@@ -91,12 +91,12 @@ impl Cell {
         }
     }
 
-    /// What was recorded since the last [`Cell::drain`].
+    /// Returns the totals since the last [`Cell::drain`].
     pub fn peek(&self) -> Totals {
         self.fold(|cell, _| cell.load(Relaxed))
     }
 
-    /// Like [`Cell::peek`], and starts over.
+    /// Returns the totals and resets them.
     pub fn drain(&self) -> Totals {
         self.fold(|cell, empty| cell.swap(empty, Relaxed))
     }
@@ -115,18 +115,18 @@ impl Cell {
         totals
     }
 
-    /// Starts to keep recent values, for quantiles.
+    /// Starts retaining recent values, for quantiles.
     pub fn keep_recent(&self) {
         self.recent.get_or_init(|| Box::new(Recent::new()));
     }
 
-    /// The newest values recorded, at most `count` and at most the size of the window.
+    /// Returns up to `count` of the newest values, limited by the ring's capacity.
     pub fn newest(&self, count: u64) -> Vec<f32> {
         self.recent.get().map_or_else(Vec::new, |recent| recent.newest(count))
     }
 }
 
-/// A ring of the newest values. Writers never wait; a value written while the ring is read may be missed or seen.
+/// A ring buffer of the newest values. Writers never block, so a concurrent read may miss a value.
 struct Recent {
     next: AtomicU64,
     values: [AtomicU32; RECENT],
@@ -149,7 +149,7 @@ impl Recent {
     }
 }
 
-/// Threads get shards in turn, so that few of them share one.
+/// Returns this thread's shard. Shards are assigned round-robin to reduce contention.
 fn shard_of_this_thread() -> usize {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     thread_local! {
@@ -181,7 +181,7 @@ mod tests {
     fn the_window_keeps_the_newest_values() {
         let cell = Cell::new();
         cell.record(1.0);
-        assert!(cell.newest(10).is_empty(), "nothing is kept before it is asked for");
+        assert!(cell.newest(10).is_empty(), "no values are retained before keep_recent");
         cell.keep_recent();
         (0..1000).for_each(|value| cell.record(f64::from(value)));
         assert_eq!(cell.newest(2), [998.0, 999.0]);

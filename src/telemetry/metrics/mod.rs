@@ -1,11 +1,12 @@
-//! Metrics with the reference's names and aggregation: counters, gauges and samples over wall-clock intervals of ten
-//! seconds (`spec/agent-config.md` 9, `spec/http-api.md` 3.2.7).
+//! Metrics with Consul's names and aggregation: counters, gauges and samples over 10-second
+//! wall-clock intervals (`spec/agent-config.md` 9, `spec/http-api.md` 3.2.7).
 //!
-//! Names carry no prefix: `kvs.apply` is shown as `consul.kvs.apply`. A hot path holds a static handle
-//! ([`Counter`], [`Gauge`], [`Sample`]) and pays a few relaxed atomics; the functions with a name pay a hash lookup more.
-//! Nothing allocates once a series exists.
+//! Names omit the prefix, so `kvs.apply` is exported as `consul.kvs.apply`. Hot paths use a static
+//! handle ([`Counter`], [`Gauge`], [`Sample`]), which costs a few relaxed atomics. The functions
+//! that take a name add a hash lookup. Nothing allocates once a series exists.
 //!
-//! Labels with text from outside belong only to what exists: there is room for so many series, and anybody can make up names.
+//! Use a client-supplied string as a label only if it names something that exists. The number of
+//! series is limited, and clients could otherwise exhaust it with arbitrary names.
 
 mod cell;
 mod prometheus;
@@ -29,10 +30,10 @@ use std::time::{Duration, Instant};
 /// Length of an aggregation interval.
 pub const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Labels of a series, in the order in which they are shown.
+/// The labels of a series, in display order.
 pub type Labels<'a> = &'a [(&'a str, &'a str)];
 
-/// The registry of this process.
+/// Returns the process-wide registry.
 pub fn registry() -> &'static Registry {
     static REGISTRY: OnceLock<Registry> = OnceLock::new();
     REGISTRY.get_or_init(Registry::new)
@@ -48,7 +49,7 @@ pub fn counter_labels(name: &str, n: u64, labels: Labels) {
     registry().record(SeriesKind::Counter, name, labels, n as f64);
 }
 
-/// Whether something was counted under these labels lately.
+/// Returns whether a counter with these labels exists and has not been evicted.
 pub fn has_counter(name: &str, labels: Labels) -> bool {
     registry().has(SeriesKind::Counter, name, labels)
 }
@@ -95,12 +96,12 @@ macro_rules! handles {
             series: OnceLock<Arc<registry::Series>>,
         }
         impl $name {
-            /// A handle for a series without labels; it appears with its first value.
+            /// Creates a handle for an unlabeled series, which is registered on first use.
             pub const fn new(name: &'static str) -> Self {
                 Self { name, series: OnceLock::new() }
             }
             fn record(&self, value: f64) {
-                let series = || registry().series($kind, self.name, &[]).expect("without labels there is no bound");
+                let series = || registry().series($kind, self.name, &[]).expect("unlabeled series are not limited");
                 self.series.get_or_init(series).record(value);
             }
         }
@@ -141,14 +142,14 @@ impl Sample {
         self.record(millis(start.into().elapsed()));
     }
 
-    /// Records the milliseconds from now to the end of the timer's life, however the work ends.
+    /// Starts a timer that records its elapsed milliseconds when dropped.
     pub fn timer(&self) -> Timer<'_> {
         Timer { sample: self, start: Instant::now() }
     }
 }
 
-/// Handle of a distribution with labels. It appears with its first value, and again with the next one after it was silent for so long that it was
-/// forgotten.
+/// Handle of a labeled distribution. The series is registered on first use, and again if it was
+/// evicted for inactivity.
 pub struct LabelledSample<const LABELS: usize> {
     name: &'static str,
     labels: [(&'static str, &'static str); LABELS],
@@ -156,7 +157,7 @@ pub struct LabelledSample<const LABELS: usize> {
 }
 
 impl<const LABELS: usize> LabelledSample<LABELS> {
-    /// A handle for a series with these labels.
+    /// Creates a handle for the series with these labels.
     pub const fn new(name: &'static str, labels: [(&'static str, &'static str); LABELS]) -> Self {
         Self { name, labels, series: ArcSwapOption::const_empty() }
     }
@@ -177,8 +178,8 @@ impl<const LABELS: usize> LabelledSample<LABELS> {
     }
 }
 
-/// Measures a time, see [`Sample::timer`].
-#[must_use = "it measures its own life"]
+/// A drop guard that measures elapsed time. See [`Sample::timer`].
+#[must_use = "the timer records when it is dropped"]
 pub struct Timer<'a> {
     sample: &'a Sample,
     start: Instant,
@@ -190,22 +191,24 @@ impl Drop for Timer<'_> {
     }
 }
 
-/// The last complete interval, or the current one while there is no other.
+/// Returns the last complete interval, or the current one if none has completed.
 pub fn summary() -> Arc<Summary> {
     registry().summary()
 }
 
-/// A receiver that gets every interval as it completes.
+/// Subscribes to the summary of each completed interval.
 pub fn subscribe() -> tokio::sync::watch::Receiver<Arc<Summary>> {
     registry().subscribe()
 }
 
-/// The Prometheus text of all series, or `None` when `prometheus_retention_time` is 0.
+/// Renders all series in the Prometheus text format. Returns `None` if `prometheus_retention_time`
+/// is 0.
 pub fn prometheus_text() -> Option<String> {
     registry().prometheus_text()
 }
 
-/// Applies the settings, opens the sinks, and closes intervals on wall-clock boundaries until the runtime ends.
+/// Applies the settings, opens the sinks, and spawns the task that closes intervals on wall-clock
+/// boundaries.
 pub fn start(settings: Settings) {
     let registry = registry();
     let sinks = sinks::Sinks::open(&settings);

@@ -8,8 +8,8 @@ use std::time::SystemTime;
 /// Quantiles of a distribution.
 const QUANTILES: [(&str, f64); 3] = [("0.5", 0.5), ("0.9", 0.9), ("0.99", 0.99)];
 
-/// Series that the text always has, with the value 0 (or no quantiles) until something is recorded, so that dashboards
-/// and alerts find them from the first scrape.
+/// Series that are always exported, as 0 (or NaN quantiles) until first recorded, so that
+/// dashboards and alerts find them from the first scrape.
 const DECLARED: [(SeriesKind, &str, &str); 23] = [
     (
         SeriesKind::Gauge,
@@ -57,7 +57,7 @@ const DECLARED: [(SeriesKind, &str, &str); 23] = [
         "Measures the time since the leader was last able to contact the follower nodes when checking its leader lease.",
     ),
     (SeriesKind::Counter, "raft.state.candidate", "Increments whenever this server starts an election."),
-    (SeriesKind::Counter, "raft.state.follower", "Increments whenever this server begins to follow."),
+    (SeriesKind::Counter, "raft.state.follower", "Increments whenever this server becomes a follower."),
     (SeriesKind::Counter, "raft.state.leader", "Increments whenever this server becomes the leader."),
     (SeriesKind::Counter, "rpc.query", "Increments when a server receives a read request."),
     (
@@ -72,12 +72,12 @@ const DECLARED: [(SeriesKind, &str, &str); 23] = [
     (SeriesKind::Sample, "txn.apply", "Measures the time spent applying a transaction operation."),
 ];
 
-/// `consul.kvs.apply` as `consul_kvs_apply`.
+/// Converts a name such as `consul.kvs.apply` to `consul_kvs_apply`.
 fn metric_name(name: &str) -> String {
     name.replace(['.', '-', ' ', '=', '/'], "_")
 }
 
-/// `{a="b",quantile="0.5"}`, or nothing.
+/// Formats labels as `{a="b",quantile="0.5"}`, or as an empty string if there are none.
 fn label_text(labels: &[(String, String)], quantile: Option<&str>) -> String {
     let mut labels: Vec<(&str, &str)> = labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     labels.sort_unstable();
@@ -91,18 +91,18 @@ fn label_text(labels: &[(String, String)], quantile: Option<&str>) -> String {
     format!("{{{}}}", pairs.join(","))
 }
 
-/// A float as Prometheus writes it.
+/// Formats a float for Prometheus.
 fn float(value: f64) -> String {
     if value.is_nan() { "NaN".into() } else { format!("{value}") }
 }
 
-/// The value below which the share `q` of the sorted values lies.
+/// Returns the nearest-rank quantile `q` of sorted values.
 fn quantile(sorted: &[f32], q: f64) -> f64 {
     let rank = (sorted.len() as f64 * q).ceil() as usize;
     sorted.get(rank.saturating_sub(1)).map_or(f64::NAN, |value| f64::from(*value))
 }
 
-/// The text of the given series, which come with their shown names; silent since `oldest` are left out.
+/// Renders series, given with their full names. Series inactive since before `oldest` are omitted.
 pub fn text(series: impl Iterator<Item = (String, Arc<Series>)>, oldest: SystemTime, prefix: &str) -> String {
     let mut families: std::collections::BTreeMap<String, (SeriesKind, String, String)> =
         std::collections::BTreeMap::new();
@@ -121,7 +121,7 @@ pub fn text(series: impl Iterator<Item = (String, Arc<Series>)>, oldest: SystemT
         let (lifetime, mut recent) = series.lifetime();
         let never = series.kind != SeriesKind::Gauge && lifetime.totals.count == 0;
         let name = metric_name(&shown);
-        // a declared series that fell back to 0 would look like a restart to whoever computes rates
+        // Never expire a declared series: falling back to 0 would look like a counter reset.
         let silent = lifetime.seen < oldest && !(series.labels.is_empty() && declared.contains(&name));
         if never || silent || (series.kind == SeriesKind::Gauge && series.gauge().is_none()) {
             continue;

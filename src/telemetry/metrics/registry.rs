@@ -1,4 +1,4 @@
-//! All series of a process, their intervals, and which of them may be emitted.
+//! The registry of metric series: lookup, filtering, interval aggregation and eviction.
 
 use super::cell::{Cell, Totals};
 use super::settings::Settings;
@@ -16,13 +16,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 
-/// Series with labels beyond this many are not kept, whatever labels arrive.
+/// Maximum number of labeled series, which bounds cardinality.
 const MAX_SERIES: usize = 20_000;
 /// Maximum size of the labels of one series, in bytes. Clients choose some label values, such as tags.
 const MAX_LABEL_BYTES: usize = 2 << 10;
-/// The one that has room all the same: it tells of reached bounds, this one too.
+/// The counter that is exempt from the series limits, because it reports when they are exceeded.
 const ALWAYS_KEPT: &str = "limits.exceeded";
-/// Silence after which a counter or distribution with labels is forgotten, unless Prometheus is to see it for longer.
+/// Inactivity after which a labeled counter or sample is evicted, unless the Prometheus retention
+/// time is longer.
 const SILENCE: Duration = super::settings::RETENTION;
 
 /// Kind of a series.
@@ -38,7 +39,7 @@ pub enum SeriesKind {
 
 /// One name with one set of labels.
 pub struct Series {
-    /// Kind.
+    /// The metric type.
     pub kind: SeriesKind,
     /// Name without prefix.
     pub name: String,
@@ -47,19 +48,19 @@ pub struct Series {
     cell: Cell,
     gauge: AtomicU64,
     allowed: AtomicBool,
-    /// It was silent for too long: nobody collects it any more.
+    /// Whether the series was evicted for inactivity and is no longer collected.
     forgotten: AtomicBool,
     lifetime: Mutex<Lifetime>,
 }
 
-/// What the collector remembers of a series beyond an interval.
+/// The state of a series that persists across intervals.
 #[derive(Clone, Copy)]
 pub struct Lifetime {
-    /// All values of complete intervals.
+    /// Totals of all complete intervals.
     pub totals: Totals,
-    /// Values of the last interval.
+    /// Totals of the last complete interval.
     pub last: Totals,
-    /// When a value last arrived, by interval.
+    /// End of the last interval in which a value was recorded.
     pub seen: SystemTime,
 }
 
@@ -97,20 +98,21 @@ impl Series {
         }
     }
 
-    /// Whoever holds it has to look for it again.
+    /// Returns whether the series was evicted. If so, the holder must look it up again.
     pub fn is_forgotten(&self) -> bool {
         self.forgotten.load(Relaxed)
     }
 
-    /// The value of a gauge that was ever set.
+    /// Returns the gauge's value, if it has been set and is not filtered out.
     pub fn gauge(&self) -> Option<f64> {
         let value = f64::from_bits(self.gauge.load(Relaxed));
         (!value.is_nan() && self.allowed.load(Relaxed)).then_some(value)
     }
 
-    /// Lifetime figures with the running interval folded in, and the values for quantiles.
+    /// Returns the lifetime totals including the current interval, and recent values for quantiles.
     pub fn lifetime(&self) -> (Lifetime, Vec<f32>) {
-        // held until the running interval is read: it may end between the two, and its values would be in neither
+        // Hold the lock while reading the current interval. Otherwise it could close between the
+        // two reads and its values would be missed.
         let kept = self.lifetime.lock();
         let (mut lifetime, running) = (*kept, self.cell.peek());
         drop(kept);
@@ -138,7 +140,7 @@ type Table = std::collections::HashMap<u64, Vec<Arc<Series>>>;
 /// All series of a process.
 pub struct Registry {
     table: ArcSwap<Table>,
-    /// Number of series with labels; held by who changes the table.
+    /// Number of labeled series. The lock also serializes changes to the table.
     writer: Mutex<usize>,
     hasher: RandomState,
     settings: ArcSwap<Settings>,
@@ -154,7 +156,7 @@ impl Default for Registry {
 }
 
 impl Registry {
-    /// An empty registry with default settings.
+    /// Creates an empty registry with default settings.
     pub fn new() -> Registry {
         let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
         Registry {
@@ -168,7 +170,7 @@ impl Registry {
         }
     }
 
-    /// Replaces the settings; series that a filter now refuses fall silent.
+    /// Replaces the settings. Series that the new filter blocks stop recording.
     pub fn configure(&self, settings: Settings) {
         let _writer = self.writer.lock();
         let table = self.table.load();
@@ -176,7 +178,7 @@ impl Registry {
         self.settings.store(Arc::new(settings));
     }
 
-    /// Replaces the rules of `prefix_filter` and the default, as a reload does.
+    /// Replaces `prefix_filter` and `filter_default`, for a reload.
     pub fn set_filter(&self, prefix_filter: Vec<String>, filter_default: bool) {
         let settings = Settings { prefix_filter, filter_default, ..Settings::clone(&self.settings.load()) };
         self.configure(settings);
@@ -196,8 +198,9 @@ impl Registry {
         table.get(&hash)?.iter().find(|series| same(series))
     }
 
-    /// The series, made when it is new; none when there are [`MAX_SERIES`] with labels. Those without live as long as the
-    /// process: their names are all in the program.
+    /// Returns the series, creating it if needed. Returns `None` if a labeled series would exceed
+    /// [`MAX_SERIES`] or the label size limit. Unlabeled series have static names, so they are
+    /// never limited or evicted.
     pub fn series(&self, kind: SeriesKind, name: &str, labels: Labels) -> Option<Arc<Series>> {
         let hash = self.hash(kind, name, labels);
         let mut labelled = self.writer.lock();
@@ -231,12 +234,13 @@ impl Registry {
         }
     }
 
-    /// Whether there is such a series.
+    /// Returns whether the series exists.
     pub fn has(&self, kind: SeriesKind, name: &str, labels: Labels) -> bool {
         Self::find(&self.table.load(), self.hash(kind, name, labels), kind, name, labels).is_some()
     }
 
-    /// Makes room: what has labels and was silent for long goes. It starts from 0 when it comes back.
+    /// Evicts labeled counters and samples that have been idle for too long. They restart from 0 if
+    /// used again.
     fn forget_silent(&self, now: SystemTime) {
         let kept_for = SILENCE.max(self.settings.load().retention().unwrap_or_default());
         let oldest = now.checked_sub(kept_for).unwrap_or(UNIX_EPOCH);
@@ -261,7 +265,7 @@ impl Registry {
         self.table.store(Arc::new(table));
     }
 
-    /// Name as shown: prefix, host name for gauges, name.
+    /// Returns the exported name: the prefix, the host name (for gauges) and the series name.
     fn shown(&self, settings: &Settings, series: &Series) -> String {
         let host = series.kind == SeriesKind::Gauge && !settings.disable_hostname && settings.has_sinks();
         match host && !self.host.is_empty() {
@@ -308,7 +312,7 @@ impl Registry {
         summary
     }
 
-    /// The last complete interval, or the running one while there is no other.
+    /// Returns the last complete interval, or the current one if none has completed.
     pub fn summary(&self) -> Arc<Summary> {
         match self.complete.load(Relaxed) {
             true => self.published.borrow().clone(),
@@ -316,12 +320,12 @@ impl Registry {
         }
     }
 
-    /// A receiver of every interval as it completes.
+    /// Subscribes to the summary of each completed interval.
     pub fn subscribe(&self) -> watch::Receiver<Arc<Summary>> {
         self.published.subscribe()
     }
 
-    /// The Prometheus text, or `None` when the retention time was set to 0.
+    /// Renders the Prometheus text format. Returns `None` if the retention time is 0.
     pub fn prometheus_text(&self) -> Option<String> {
         let settings = self.settings.load();
         let retention = settings.retention()?;
@@ -334,14 +338,14 @@ impl Registry {
     }
 }
 
-/// Start of the wall-clock interval that contains `now`.
+/// Returns the start of the wall-clock interval that contains `now`.
 fn interval_start(now: SystemTime) -> SystemTime {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let length = INTERVAL.as_nanos();
     UNIX_EPOCH + Duration::from_nanos((since.as_nanos() / length * length) as u64)
 }
 
-/// Closes intervals at wall-clock boundaries and hands them to the sinks, for ever.
+/// Closes intervals at wall-clock boundaries and sends them to the sinks. Never returns.
 pub async fn close_intervals(registry: &'static Registry, mut sinks: Sinks) {
     loop {
         let start = interval_start(SystemTime::now());
@@ -416,7 +420,7 @@ mod tests {
         let later = SystemTime::now() + SILENCE + INTERVAL;
         registry.record(SeriesKind::Counter, "x.query", &[("service", "made-up-7")], 1.0);
         registry.close(UNIX_EPOCH, later);
-        assert_eq!(registry.sorted().len(), 3, "what is used, what has no labels, and gauges stay");
+        assert_eq!(registry.sorted().len(), 3, "active series, unlabeled series and gauges remain");
         assert!(registry.has(SeriesKind::Counter, "x.query", &[("service", "made-up-7")]));
     }
 
@@ -431,7 +435,7 @@ mod tests {
         assert!(registry.series(SeriesKind::Counter, ALWAYS_KEPT, &[("limit", "x")]).is_some());
         registry.record(SeriesKind::Counter, "x.query", &[("service", "one-more")], 1.0);
         let label = [("limit", limits::METRIC_SERIES.name)];
-        assert!(crate::metrics::registry().has(SeriesKind::Counter, ALWAYS_KEPT, &label), "it is told");
+        assert!(crate::metrics::registry().has(SeriesKind::Counter, ALWAYS_KEPT, &label), "the violation is counted");
     }
 
     #[test]
@@ -469,7 +473,7 @@ mod tests {
         }
         closed(&registry);
         registry.record(SeriesKind::Counter, "client.rpc", &[], 1.0);
-        let text = registry.prometheus_text().expect("it is on");
+        let text = registry.prometheus_text().expect("Prometheus output is enabled");
         for line in [
             "# TYPE consul_client_rpc counter",
             "consul_client_rpc 11",
@@ -508,9 +512,9 @@ mod tests {
         assert!(registry.prometheus_text().is_some());
         registry.record(SeriesKind::Sample, "kvs.apply", &[], 5.0);
         registry.record(SeriesKind::Gauge, "runtime.alloc_bytes", &[], 5.0);
-        let text = registry.prometheus_text().expect("it is on");
+        let text = registry.prometheus_text().expect("Prometheus output is enabled");
         assert!(text.contains("\nconsul_kvs_apply{quantile=\"0.5\"} 5\n"), "{text}");
-        assert!(text.contains("\nconsul_runtime_alloc_bytes 5\n"), "no host name that nobody asked for: {text}");
+        assert!(text.contains("\nconsul_runtime_alloc_bytes 5\n"), "no host name by default: {text}");
         registry.configure(Settings { prometheus_retention: Some(Duration::ZERO), ..Settings::default() });
         assert!(registry.prometheus_text().is_none());
     }
@@ -522,7 +526,7 @@ mod tests {
         registry.record(SeriesKind::Counter, "client.rpc", &[], 3.0);
         registry.record(SeriesKind::Counter, "cache.bypass", &[], 3.0);
         closed(&registry);
-        let text = registry.prometheus_text().expect("it is on");
+        let text = registry.prometheus_text().expect("Prometheus output is enabled");
         assert!(text.contains("\nconsul_client_rpc 3\n"), "{text}");
         assert!(!text.contains("consul_cache_bypass"), "{text}");
     }

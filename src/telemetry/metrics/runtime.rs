@@ -1,4 +1,4 @@
-//! Gauges of the process itself: the reference's `runtime.*` names for what a process without a garbage collector has.
+//! Process gauges, exported under the names of Consul's Go `runtime.*` metrics.
 
 use super::gauge;
 
@@ -11,7 +11,7 @@ struct Process {
     virtual_bytes: u64,
 }
 
-/// Reads the figures out of the text of `/proc/self/status`.
+/// Parses the contents of `/proc/self/status`.
 fn parse(status: &str) -> Process {
     let number = |key: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(key));
@@ -29,12 +29,13 @@ fn read() -> Option<Process> {
     std::fs::read_to_string("/proc/self/status").ok().map(|status| parse(&status))
 }
 
-/// Memory of this process that is not read from files, in bytes; 0 when the system does not tell.
+/// Returns the process's anonymous resident memory in bytes, or 0 if it is unavailable.
 pub fn own_memory() -> u64 {
     read().unwrap_or_default().own_bytes
 }
 
-/// Sets the gauges: resident memory stands for allocated bytes, live tasks for goroutines.
+/// Updates the gauges. RSS is reported as allocated bytes, and threads plus live tasks as
+/// goroutines.
 pub fn update() {
     let Some(process) = read() else { return };
     let tasks = tokio::runtime::Handle::try_current().map_or(0, |runtime| runtime.metrics().num_alive_tasks() as u64);

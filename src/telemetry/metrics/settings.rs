@@ -1,27 +1,28 @@
-//! What is measured for whom.
+//! Metrics settings: naming, filtering and sinks.
 
 use std::time::Duration;
 
-/// Names that are off unless a rule of `prefix_filter` names them.
+/// Metrics that are disabled unless a `prefix_filter` rule allows them.
 const OFF_BY_DEFAULT: [&str; 1] = ["rpc.server.call"];
 
-/// How long a silent series stays in the Prometheus text when nobody has said, and in memory at least.
+/// Default Prometheus retention for inactive series, and the minimum time they stay in memory.
 pub(super) const RETENTION: Duration = Duration::from_secs(600);
 
 /// The `telemetry` settings (`spec/agent-config.md` 9).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// First name element.
+    /// Prefix for all metric names.
     pub prefix: String,
-    /// Leave the host name out of gauge names.
+    /// Whether to omit the host name from gauge names.
     pub disable_hostname: bool,
-    /// Emit what no rule matches.
+    /// Whether to allow metrics that match no filter rule.
     pub filter_default: bool,
-    /// Rules `+prefix` and `-prefix`, with the metrics prefix.
+    /// Filter rules (`+prefix` or `-prefix`), matched against the full metric name.
     pub prefix_filter: Vec<String>,
-    /// How long a silent series stays in the Prometheus text: [`RETENTION`] unless set, and zero turns that text off.
+    /// How long an inactive series remains in the Prometheus output. Defaults to [`RETENTION`];
+    /// zero disables the output.
     pub prometheus_retention: Option<Duration>,
-    /// Somebody has asked for the Prometheus text: values for its quantiles are kept.
+    /// Whether Prometheus has scraped at least once, which enables sampling for quantiles.
     pub scraped: bool,
     /// `host:port` of a statsd daemon, UDP.
     pub statsd_address: String,
@@ -29,7 +30,7 @@ pub struct Settings {
     pub statsite_address: String,
     /// `host:port` of a DogStatsD daemon, UDP.
     pub dogstatsd_address: String,
-    /// Tags of everything that goes there.
+    /// Tags added to all metrics sent to DogStatsD.
     pub dogstatsd_tags: Vec<String>,
 }
 
@@ -51,18 +52,20 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// True when something besides the in-memory summary was configured to receive metrics; only then gauges carry the host name.
+    /// Returns whether any sink besides the in-memory summary is configured. Only then do gauge
+    /// names include the host name.
     pub fn has_sinks(&self) -> bool {
         self.prometheus_retention.is_some_and(|retention| !retention.is_zero())
             || [&self.statsd_address, &self.statsite_address, &self.dogstatsd_address].iter().any(|a| !a.is_empty())
     }
 
-    /// How long a silent series stays in the Prometheus text; none when there is no such text.
+    /// Returns the Prometheus retention time, or `None` if the output is disabled.
     pub(super) fn retention(&self) -> Option<Duration> {
         Some(self.prometheus_retention.unwrap_or(RETENTION)).filter(|retention| !retention.is_zero())
     }
 
-    /// Whether a series may be emitted: the longest matching rule decides (`spec/agent-config.md` 9).
+    /// Returns whether the filter allows a metric. The longest matching rule wins
+    /// (`spec/agent-config.md` 9).
     pub(super) fn allows(&self, name: &str) -> bool {
         let full = format!("{}.{name}", self.prefix);
         let rules = self.prefix_filter.iter().filter_map(|rule| Some((rule.get(1..)?, rule.starts_with('+'))));

@@ -1,5 +1,5 @@
-//! Daemons that metrics are sent to: statsd and DogStatsD by datagrams, statsite over TCP. Intervals are sent as they
-//! complete, so a sink costs nothing while requests are served.
+//! Push sinks for metrics: StatsD and DogStatsD over datagrams, and statsite over TCP. Each
+//! interval is sent when it completes, so sinks add no cost to the request path.
 
 use super::Settings;
 use super::summary::{Aggregate, Summary};
@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket, UnixDatagram};
 
-/// Largest datagram that is sent.
+/// Maximum datagram size in bytes.
 const MAX_DATAGRAM: usize = 1400;
 
 enum Sink {
@@ -24,7 +24,7 @@ pub struct Sinks {
 }
 
 impl Sinks {
-    /// The sinks that the settings name. Nothing is connected yet.
+    /// Creates the configured sinks without connecting them.
     pub fn open(settings: &Settings) -> Sinks {
         let mut sinks = Vec::new();
         if !settings.statsd_address.is_empty() {
@@ -40,7 +40,8 @@ impl Sinks {
         Sinks { sinks, udp: None }
     }
 
-    /// Sends an interval everywhere. A sink that cannot be reached misses it and is tried again with the next.
+    /// Sends an interval to every sink. An unreachable sink misses it and is retried with the next
+    /// one.
     pub async fn send(&mut self, summary: &Summary) {
         for sink in &mut self.sinks {
             let sent = match sink {
@@ -103,7 +104,8 @@ fn datagrams(lines: &[String]) -> Vec<String> {
     out
 }
 
-/// The lines of an interval; `tags` selects DogStatsD, which has labels, otherwise label values join the name.
+/// Formats an interval as StatsD lines. With `tags`, labels become DogStatsD tags; otherwise their
+/// values are appended to the name.
 fn lines(summary: &Summary, tags: Option<&[String]>) -> Vec<String> {
     let line = |name: &str, labels: &BTreeMap<String, String>, value: f64, kind: &str| {
         let mut shown: String = name.to_owned();
@@ -170,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn dogstatsd_may_listen_on_a_socket_of_its_machine() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let path = folder.path().join("dsd.socket");
         let daemon = UnixDatagram::bind(&path).expect("a socket");
         let settings = Settings { dogstatsd_address: format!("unix://{}", path.display()), ..Settings::default() };

@@ -1,4 +1,4 @@
-//! The JSON document of an interval (`spec/http-api.md` 3.2.7).
+//! The JSON summary of a metrics interval (`spec/http-api.md` 3.2.7).
 
 use super::cell::Totals;
 use serde::{Serialize, Serializer};
@@ -26,10 +26,10 @@ pub struct Summary {
 pub struct GaugeValue {
     /// Full name.
     pub name: String,
-    /// Its value.
+    /// Current value.
     #[serde(serialize_with = "short_float")]
     pub value: f64,
-    /// Its labels.
+    /// Labels of the series.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -59,12 +59,12 @@ pub struct Aggregate {
     /// Standard deviation of the sample.
     #[serde(serialize_with = "go_float")]
     pub stddev: f64,
-    /// Its labels.
+    /// Labels of the series.
     pub labels: BTreeMap<String, String>,
 }
 
 impl Aggregate {
-    /// The figures of an interval.
+    /// Computes the statistics for an interval.
     pub fn new(name: String, totals: &Totals, labels: BTreeMap<String, String>) -> Aggregate {
         let count = totals.count as f64;
         let degrees = count * (count - 1.0);
@@ -94,7 +94,7 @@ fn go_float<S: Serializer>(value: &f64, serializer: S) -> Result<S::Ok, S::Error
     }
 }
 
-/// Like [`go_float`] with single precision, which gauges have.
+/// Serializes like [`go_float`], but in the single precision that gauges use.
 fn short_float<S: Serializer>(value: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     if value.fract() != 0.0 && value.is_finite() {
         serializer.serialize_f32(*value as f32)
