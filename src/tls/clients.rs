@@ -1,5 +1,5 @@
-//! Configurations of clients that share one set of authorities and one certificate: one for each combination of options,
-//! made when first needed.
+//! TLS client configurations that share one trust store and one certificate. Each combination of
+//! options is built on first use.
 
 use super::settings::MinVersion;
 use super::settings::versions;
@@ -11,10 +11,10 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use std::sync::{Arc, OnceLock};
 
-/// Protocol that a client offers.
+/// The ALPN protocol that a client offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alpn {
-    /// None.
+    /// No ALPN.
     Nothing,
     /// `http/1.1`.
     Http1,
@@ -22,12 +22,12 @@ pub enum Alpn {
     H2,
 }
 
-/// Authorities to trust.
+/// The CAs to trust.
 #[derive(Clone)]
 pub enum Roots {
-    /// The system's.
+    /// The system trust store.
     System,
-    /// These.
+    /// A custom trust store.
     Given(Arc<rustls::RootCertStore>),
 }
 
@@ -37,22 +37,22 @@ pub struct Clients {
     identity: Option<Identity>,
     provider: Arc<CryptoProvider>,
     versions: &'static [&'static SupportedProtocolVersion],
-    /// By verification and protocol.
+    /// Indexed by `skip_verify` and ALPN protocol.
     configs: [OnceLock<Result<Arc<ClientConfig>, String>>; 6],
 }
 
 impl Clients {
-    /// Clients that trust the system's authorities and have no certificate.
+    /// Creates clients that trust the system roots and present no certificate.
     pub fn system() -> Clients {
         Clients::new(Roots::System, None)
     }
 
-    /// Clients that trust these authorities and have no certificate.
+    /// Creates clients that trust the given CAs and present no certificate.
     pub fn trusting(authorities: &[Certificate]) -> Clients {
         Clients::new(Roots::Given(Arc::new(pem::store(authorities))), None)
     }
 
-    /// Clients with these authorities and this certificate.
+    /// Creates clients with the given roots and optional client certificate.
     pub fn new(roots: Roots, identity: Option<Identity>) -> Clients {
         Clients {
             roots,
@@ -63,15 +63,15 @@ impl Clients {
         }
     }
 
-    /// The same with the cipher suites and versions of a port.
+    /// Sets the minimum TLS version and the cipher suites.
     pub(super) fn speaking(self, least: MinVersion, suites: &[String]) -> Clients {
         Clients { provider: super::settings::provider_with(suites), versions: versions(least), ..self }
     }
 
-    /// The configuration for these options.
+    /// Returns the configuration for the given options.
     ///
     /// # Errors
-    /// What cannot be used together.
+    /// Returns an error if the TLS versions and cipher suites are incompatible.
     pub fn get(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, String> {
         self.configs[usize::from(skip_verify) * 3 + alpn as usize].get_or_init(|| self.build(skip_verify, alpn)).clone()
     }

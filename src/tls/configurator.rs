@@ -1,4 +1,4 @@
-//! The configurations in force, and how they change.
+//! Holds the active TLS configurations and swaps them on reload.
 
 use super::clients::Alpn;
 use super::ports::{Auto, Incoming, Ports, for_peers};
@@ -11,31 +11,32 @@ use rustls::{ClientConfig, ServerConfig};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Holds the configurations of all ports. Whoever accepts or dials asks anew each time, so a reload reaches every new
-/// connection and no open one.
+/// Holds the TLS configurations of all ports. Listeners and dialers fetch one per connection, so a
+/// reload affects new connections but not open ones.
 pub struct Configurator {
     ports: ArcSwap<Ports>,
-    /// What came from servers; the lock also serializes changes.
+    /// Certificates received from the servers. The lock also serializes updates.
     auto: Mutex<Auto>,
-    /// What other clusters get on the gRPC port. It is renewed by itself, and nobody else notices.
+    /// The certificate presented to cluster peers on the gRPC port. It is renewed independently of
+    /// the other configurations.
     peering: ArcSwapOption<Peering>,
 }
 
-/// The name by which other clusters know this server, and the certificate for it.
+/// The peering server name and its certificate.
 struct Peering {
     name: String,
     identity: Identity,
     config: Option<Arc<ServerConfig>>,
 }
 
-/// A change that was checked and is not in force yet.
+/// A validated configuration that has not been applied yet.
 pub struct Prepared(Ports);
 
 impl Configurator {
-    /// Reads the files of these settings.
+    /// Loads the certificates and keys named in `settings`.
     ///
     /// # Errors
-    /// What is wrong with the files or the switches, in the reference's words.
+    /// Returns Consul's error message if a file is invalid or the settings are inconsistent.
     pub fn new(settings: Settings) -> Result<Configurator, String> {
         let auto = Auto::default();
         let ports = Ports::build(settings, &auto)?;
@@ -46,42 +47,44 @@ impl Configurator {
         })
     }
 
-    /// No TLS anywhere.
+    /// Creates a configurator with TLS disabled.
     pub fn plain() -> Configurator {
         Configurator::new(Settings::default()).expect("no files are read without settings")
     }
 
-    /// Reads the files of changed settings; [`Configurator::apply`] brings them into force.
+    /// Loads and validates new settings, to be activated with [`Configurator::apply`].
     ///
     /// # Errors
-    /// As [`Configurator::new`]; what is in force stays.
+    /// Returns the same errors as [`Configurator::new`]. The active configuration is unchanged.
     pub fn prepare(&self, settings: Settings) -> Result<Prepared, String> {
         Ports::build(settings, &self.auto.lock()).map(Prepared)
     }
 
-    /// Brings a change into force.
+    /// Activates a prepared configuration.
     pub fn apply(&self, change: Prepared) {
         self.ports.store(Arc::new(change.0));
         if let Some(peering) = self.peering.load_full() {
-            // what was good before stays where the new settings make nothing of it
+            // If the new settings do not work with the peering certificate, keep its old
+            // configuration.
             let _ = self.serve_peers(&peering.name, peering.identity.clone());
         }
     }
 
-    /// Gives other clusters a certificate that ask the gRPC port for this name.
+    /// Sets the certificate presented on the gRPC port to cluster peers that send `name` as SNI.
     ///
     /// # Errors
-    /// A certificate that is no good for TLS.
+    /// Returns an error if a TLS configuration cannot be built for the certificate.
     pub fn serve_peers(&self, name: &str, identity: Identity) -> Result<(), String> {
         let config = for_peers(&self.ports.load().settings, &identity)?;
         self.peering.store(Some(Arc::new(Peering { name: name.to_owned(), identity, config })));
         Ok(())
     }
 
-    /// Changes what came from servers.
+    /// Updates the certificates received from the servers and rebuilds all configurations.
     ///
     /// # Errors
-    /// As [`Configurator::new`]; what is in force stays.
+    /// Returns the same errors as [`Configurator::new`]. The active configuration is then
+    /// unchanged.
     pub fn update_auto(&self, change: impl FnOnce(&mut Auto)) -> Result<(), String> {
         let mut auto = self.auto.lock();
         let mut next = auto.clone();
@@ -92,48 +95,53 @@ impl Configurator {
         Ok(())
     }
 
-    /// How HTTPS connections are accepted.
+    /// Returns the configuration for incoming HTTPS connections.
     pub fn https(&self) -> Incoming {
         self.ports.load().https.clone()
     }
 
-    /// How gRPC connections with TLS are accepted.
+    /// Returns the configuration for incoming gRPC TLS connections.
     pub fn grpc(&self) -> Incoming {
         self.ports.load().grpc.clone()
     }
 
-    /// The TLS configuration for a gRPC connection whose SNI is the peering server name; none for any other name. It requests no
-    /// client certificate, so such a connection may reach only the peer stream service.
+    /// Returns the TLS configuration for a gRPC connection whose SNI is the peering server name, or
+    /// `None` for any other name. It requests no client certificate, so such a connection may reach
+    /// only the peer stream service.
     pub fn grpc_for_peers(&self, name: Option<&str>) -> Option<Arc<ServerConfig>> {
         let peering = self.peering.load();
         let asked = peering.as_ref().filter(|own| name.is_some_and(|name| name.eq_ignore_ascii_case(&own.name)));
         asked.and_then(|own| own.config.clone())
     }
 
-    /// How connections of the server port are accepted that ask for TLS by a byte, and whether others are.
+    /// Returns the configuration for RPC connections that start with the TLS type byte, and whether
+    /// TLS is required.
     pub fn internal_rpc(&self) -> Incoming {
         self.ports.load().internal_rpc.incoming.clone()
     }
 
-    /// TLS for those who come to get a certificate.
+    /// Returns the configuration for agents that connect without a certificate to request one.
     pub fn joining(&self) -> Option<Arc<ServerConfig>> {
         self.ports.load().internal_rpc.joining.clone()
     }
 
-    /// TLS of the server port without type bytes.
+    /// Returns the configuration for native TLS on the RPC port, which uses ALPN instead of type
+    /// bytes.
     pub fn native(&self) -> Option<Arc<ServerConfig>> {
         self.ports.load().internal_rpc.native.clone()
     }
 
-    /// How a server of a datacenter (own if empty) at an address is dialed, and the name that is expected; none for plain.
+    /// Returns the client configuration and expected name for dialing a server, or `None` for
+    /// plaintext. An empty `datacenter` means the local one.
     pub fn outgoing(&self, datacenter: &str, address: IpAddr) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
         let ports = self.ports.load();
         let config = ports.internal_rpc.outgoing.clone()?;
         Some((config, ports.expected_name(datacenter, address)))
     }
 
-    /// How a server of another datacenter is dialed through a gateway for a protocol, and the name that it must prove; an empty node
-    /// is any server. None without a certificate and an authority.
+    /// Returns the client configuration and expected name for dialing a server in another
+    /// datacenter through mesh gateways. An empty `node` accepts any server. Returns `None` without
+    /// a certificate and a CA.
     pub fn through_gateways(
         &self,
         datacenter: &str,
@@ -148,10 +156,11 @@ impl Configurator {
         Some((Arc::new(config), ServerName::try_from(name).ok()?))
     }
 
-    /// Whether servers that look at names take this one for a server of its datacenter; without a certificate it does not try.
+    /// Checks that this agent's certificate, if it has one, would pass `verify_server_hostname` as
+    /// a server of its datacenter.
     ///
     /// # Errors
-    /// What they have against its certificate.
+    /// Returns the verification error that other servers would report.
     pub fn proves_itself(&self) -> Result<(), String> {
         let ports = self.ports.load();
         let name = ports.settings.server_name(&ports.settings.datacenter);
@@ -159,33 +168,38 @@ impl Configurator {
         ports.identity.as_ref().map_or(Ok(()), proven)
     }
 
-    /// A certificate leads to an authority that an operator configured, and not only to the built-in one, which signs for agents.
+    /// Returns whether the chain leads to an operator-configured CA, as opposed to only the Connect
+    /// CA, which also signs for agents.
     pub fn is_from_operator(&self, chain: &[Certificate]) -> bool {
         verify::leads_to(chain, &self.ports.load().internal_rpc.role_roots, "").is_ok()
     }
 
-    /// How a server of the own datacenter at an address is asked for a first certificate; none for an agent that asks for none.
+    /// Returns the client configuration and expected name for requesting the first certificate from
+    /// a local server. Returns `None` unless `auto_encrypt` or `auto_config` is enabled.
     pub fn asking(&self, address: IpAddr) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
         let ports = self.ports.load();
         let config = ports.internal_rpc.asking.clone()?;
         Some((config, ports.expected_name("", address)))
     }
 
-    /// A server that is asked for a first certificate cannot prove who it is: no authority is known.
+    /// Returns whether the first certificate request cannot verify the server because no CA is
+    /// configured.
     pub fn asks_blindly(&self) -> bool {
         self.ports.load().internal_rpc.asking_blindly
     }
 
-    /// The name that a server of a datacenter carries.
+    /// Returns the name in the certificates of a datacenter's servers.
     pub fn server_name(&self, datacenter: &str) -> String {
         self.ports.load().settings.server_name(datacenter)
     }
 
-    /// Whether a client may do what only servers may. Without `verify_incoming` and `verify_server_hostname` everybody may, but
-    /// for those whose certificate servers signed.
+    /// Checks that a client may use server-only RPCs. With `verify_incoming` and
+    /// `verify_server_hostname`, it needs a server certificate. With `verify_incoming` on a server
+    /// that issues agent certificates, it needs one from an operator-configured CA. Otherwise every
+    /// client is allowed.
     ///
     /// # Errors
-    /// The text of the refusal (`spec/acl-and-tls.md` 14.3).
+    /// Returns Consul's error message if the chain is rejected (`spec/acl-and-tls.md` 14.3).
     pub fn authorize_server(&self, chain: &[Certificate]) -> Result<(), String> {
         let ports = self.ports.load();
         let rpc = &ports.internal_rpc;
@@ -202,8 +216,8 @@ impl Configurator {
         })
     }
 
-    /// The configuration for a check and the name that it expects when it names none; none without
-    /// `enable_agent_tls_for_checks`.
+    /// Returns the client configuration and default server name for a health check, or `None`
+    /// unless `enable_agent_tls_for_checks` is set.
     pub fn for_check(&self, skip_verify: bool, alpn: Alpn) -> Option<Result<(Arc<ClientConfig>, String), String>> {
         let ports = self.ports.load();
         let clients = ports.checks.as_ref()?;
@@ -214,27 +228,28 @@ impl Configurator {
         Some(clients.get(skip_verify, alpn).map(|config| (config, name)))
     }
 
-    /// The certificate of the server port.
+    /// Returns the certificate used for RPC.
     pub fn identity(&self) -> Option<Identity> {
         self.ports.load().identity.clone()
     }
 
-    /// When the first of the certificates in use ends, seconds since 1970; none without a certificate.
+    /// Returns the earliest expiry of the certificates in use as a Unix timestamp, or `None` if
+    /// there are none.
     pub fn certificate_end(&self) -> Option<i64> {
         self.ports.load().end
     }
 
-    /// The authorities that were configured for the server port.
+    /// Returns the CAs configured for RPC.
     pub fn manual_roots(&self) -> Vec<Certificate> {
         self.ports.load().internal_rpc.manual.clone()
     }
 
-    /// The authorities that servers told of.
+    /// Returns the manually configured CAs that the servers sent to this agent.
     pub fn told_roots(&self) -> Vec<Certificate> {
         self.auto.lock().manual_roots.clone()
     }
 
-    /// The names of servers are checked.
+    /// Returns whether server host names are verified.
     pub fn verifies_names(&self) -> bool {
         self.ports.load().internal_rpc.verify_name
     }

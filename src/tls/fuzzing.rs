@@ -1,4 +1,4 @@
-//! Certificates and requests for them, for `tribune_fuzzing`.
+//! Fuzz entry points for certificates and CSRs, used by `tribune_fuzzing`.
 
 use super::x509::{Csr, Names, Parsed, peer_uri};
 
@@ -7,7 +7,7 @@ fn names(names: &Names) {
     assert!(count <= 1 << 20, "more names than there are bytes");
 }
 
-/// Reads a request for a certificate (`pem`, `der`) or a certificate (`certificate`), whichever the name says.
+/// Parses `data` as a CSR (`pem` or `der`) or as a certificate (`certificate`).
 pub fn read(what: &str, data: &[u8]) {
     match what {
         "pem" => {
@@ -18,7 +18,7 @@ pub fn read(what: &str, data: &[u8]) {
         }
         "der" => {
             if let Ok(csr) = Csr::from_der(data) {
-                assert!(csr.public().len() <= data.len(), "more than there is");
+                assert!(csr.public().len() <= data.len(), "the public key is longer than the input");
                 names(csr.names());
             }
         }

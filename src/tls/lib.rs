@@ -1,8 +1,10 @@
-//! TLS: certificates and keys from files, who is trusted, what is spoken, and the configurations of every port
-//! (`spec/acl-and-tls.md` 14).
+//! TLS and mTLS configuration for an agent's ports and outgoing connections (`spec/acl-and-tls.md`
+//! 14).
 //!
-//! A [`Configurator`] holds what the agent's settings and files come to; a reload swaps all of it at once, connections that
-//! are open go on as they were made. This room opens no socket and knows nothing of the protocols inside.
+//! A [`Configurator`] turns [`Settings`] and PEM files into rustls configurations. A reload swaps
+//! them all atomically and leaves open connections unchanged. [`Clients`] caches client
+//! configurations, [`verify`] holds the certificate verifiers, and [`x509`] creates and parses
+//! certificates. This crate opens no sockets and is independent of the application protocols.
 
 pub mod clients;
 mod configurator;
@@ -25,13 +27,13 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 use std::sync::{Arc, OnceLock};
 
-/// A certificate with its chain and its key.
+/// A certificate chain and its private key.
 pub type Identity = Arc<CertifiedKey>;
 
-/// A certificate in DER.
+/// A DER-encoded certificate.
 pub type Certificate = CertificateDer<'static>;
 
-/// The one provider of cryptography.
+/// Returns the shared crypto provider (ring).
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     PROVIDER.get_or_init(|| Arc::new(rustls::crypto::ring::default_provider())).clone()

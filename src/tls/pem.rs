@@ -1,4 +1,4 @@
-//! Certificates and keys from PEM files, with the reference's words for what is wrong with them.
+//! Loads certificates and keys from PEM files, with Consul's error messages.
 
 use super::{Certificate, Identity, provider};
 use rustls::pki_types::PrivateKeyDer;
@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tribune_types::error::os_text;
 
-/// Longest file that is read: a bundle of all public authorities has some 250 KiB.
+/// Maximum file size. A bundle of all public CAs is about 250 KiB.
 const FILE_LIMIT: u64 = 16 << 20;
 
 /// Reads a file.
 ///
 /// # Errors
-/// `open <path>: no such file or directory`, or that it is too large.
+/// Returns an error if the file cannot be read or is too large.
 pub fn read(path: &str) -> Result<Vec<u8>, String> {
     let failed = |error: std::io::Error| format!("open {path}: {}", os_text(&error));
     let mut content = Vec::new();
@@ -28,10 +28,10 @@ pub fn read(path: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-/// The certificates of a text; other blocks are passed over.
+/// Parses the certificates in PEM data, skipping other blocks.
 ///
 /// # Errors
-/// A block that does not decode, or no certificate at all.
+/// Returns an error if a block is malformed or there are no certificates.
 pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, String> {
     let found: Result<Vec<Certificate>, _> = Certificate::pem_slice_iter(pem).collect();
     match found {
@@ -40,15 +40,15 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, String> {
     }
 }
 
-/// The certificates of several texts; those that do not decode are left out.
+/// Parses the certificates in several PEM strings, skipping invalid strings.
 pub fn readable<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<Certificate> {
     texts.into_iter().flat_map(|text| certificates(text.as_bytes()).unwrap_or_default()).collect()
 }
 
-/// The authorities of one file.
+/// Loads the CA certificates in a file.
 ///
 /// # Errors
-/// An unreadable file, or one without an authority that can be used; the text names the file.
+/// Returns an error that names the file if it is unreadable or has no usable CA.
 pub fn authorities_of(path: &str) -> Result<Vec<Certificate>, String> {
     let unparsable = || format!("Couldn't parse PEM in: {path}");
     let found = certificates(&read(path)?).map_err(|_| unparsable())?;
@@ -56,10 +56,10 @@ pub fn authorities_of(path: &str) -> Result<Vec<Certificate>, String> {
     if usable == 0 { Err(unparsable()) } else { Ok(found) }
 }
 
-/// All files below a directory, in the order of their names.
+/// Lists all files under a directory recursively, sorted by path.
 ///
 /// # Errors
-/// A directory that cannot be read.
+/// Returns an error if a directory cannot be read.
 pub fn files_below(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory)? {
@@ -70,10 +70,10 @@ pub fn files_below(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The authorities that an agent is configured with: those of the file, else those below the directory, else none.
+/// Loads the CAs from `file` if set, otherwise from `directory`. Returns none if both are empty.
 ///
 /// # Errors
-/// `Error loading from <file>: ...`, `Error loading from CAPath: no CAs found`.
+/// Returns an error if a file is unreadable or invalid, or the directory contains no CAs.
 pub fn authorities(file: &str, directory: &str) -> Result<Vec<Certificate>, String> {
     if !file.is_empty() {
         return authorities_of(file).map_err(|error| format!("Error loading from {file}: {error}"));
@@ -89,19 +89,19 @@ pub fn authorities(file: &str, directory: &str) -> Result<Vec<Certificate>, Stri
     if found.is_empty() { Err("Error loading from CAPath: no CAs found".into()) } else { Ok(found) }
 }
 
-/// A certificate with its chain, and its key.
+/// Loads a certificate chain and its private key from files.
 ///
 /// # Errors
-/// Unreadable files, no PEM in them, a key of another certificate.
+/// Returns an error if a file is unreadable or not PEM, or the key does not match the certificate.
 pub fn identity(cert_file: &str, key_file: &str) -> Result<Identity, String> {
     let (chain, key) = (read(cert_file)?, read(key_file)?);
     identity_of(&chain, &key)
 }
 
-/// The same from texts.
+/// Parses a certificate chain and its private key from PEM data.
 ///
 /// # Errors
-/// As [`identity`].
+/// Returns an error if either is invalid or the key does not match the certificate.
 pub fn identity_of(chain: &[u8], key: &[u8]) -> Result<Identity, String> {
     let chain = certificates(chain)?;
     let key =
@@ -115,7 +115,7 @@ pub fn identity_of(chain: &[u8], key: &[u8]) -> Result<Identity, String> {
     }
 }
 
-/// A store of these authorities; what cannot be used is left out.
+/// Builds a root store from CA certificates, skipping unusable ones.
 pub fn store(authorities: &[Certificate]) -> RootCertStore {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(authorities.iter().cloned());
@@ -152,7 +152,7 @@ mod tests {
             assert_eq!(identity(cert, key).map(drop).expect_err("not valid"), text);
         }
         assert_eq!(authorities(&cert, "/nope").expect("the file wins").len(), 1);
-        let wrong = authorities(&key, "").expect_err("a key is no authority");
+        let wrong = authorities(&key, "").expect_err("a key is not a CA");
         assert_eq!(wrong, format!("Error loading from {key}: Couldn't parse PEM in: {key}"));
         assert_eq!(authorities("", "/nope").expect_err("absent"), "lstat /nope: no such file or directory");
     }

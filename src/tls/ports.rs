@@ -1,4 +1,4 @@
-//! What the settings and the files come to: the configurations of each port, made together and swapped together.
+//! Builds the rustls configurations of all ports from the settings and files, as one unit.
 
 use super::clients::{Clients, Roots};
 use super::settings::{Settings, TlsProtocol, provider_with, versions};
@@ -14,78 +14,78 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Protocols of the HTTPS port.
+/// ALPN protocols of the HTTPS port.
 const HTTP: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// What the servers gave to an agent that asked them (`auto_encrypt`, `auto_config`), or what a server that hands out
-/// certificates knows of itself.
+/// TLS material from `auto_encrypt` or `auto_config`: received from the servers on a client, or
+/// known locally on a server that issues certificates.
 #[derive(Clone, Default)]
 pub struct Auto {
-    /// Certificate that the servers signed.
+    /// The certificate issued by the servers.
     pub identity: Option<Identity>,
-    /// Roots of the built-in authority.
+    /// Roots of the Connect CA.
     pub connect_roots: Vec<Certificate>,
-    /// Authorities that the servers are configured with.
+    /// CAs that are configured manually on the servers.
     pub manual_roots: Vec<Certificate>,
-    /// The servers' names are to be checked.
+    /// Whether to verify server host names.
     pub verify_server_hostname: bool,
 }
 
-/// How one port accepts connections.
+/// The TLS configuration of one listener.
 #[derive(Clone)]
 pub struct Incoming {
-    /// TLS as configured; none without a certificate.
+    /// The server configuration, or `None` if there is no certificate.
     pub tls: Option<Arc<ServerConfig>>,
-    /// Connections must be TLS with a client certificate.
+    /// Whether connections must use mTLS.
     pub verify: bool,
 }
 
-/// The server port.
+/// The TLS configurations for the RPC port.
 pub(super) struct InternalRpc {
     pub incoming: Incoming,
-    /// TLS that asks for no client certificate, for those who come to get one.
+    /// Accepts agents without a client certificate, so that they can request one.
     pub joining: Option<Arc<ServerConfig>>,
-    /// TLS with a protocol name instead of a type byte; only with an authority.
+    /// Native TLS, which uses ALPN instead of a type byte. Requires a CA.
     pub native: Option<Arc<ServerConfig>>,
-    /// How servers are dialed by an agent that asks for its first certificate; none if it asks for none.
+    /// Dials servers to request the first certificate. `None` without auto TLS.
     pub asking: Option<Arc<ClientConfig>>,
-    /// Nothing is known by which such a server could be believed.
+    /// Whether that request cannot verify the server because no CA is known.
     pub asking_blindly: bool,
-    /// How others are dialed; none for plain.
+    /// Dials servers. `None` means plaintext.
     pub outgoing: Option<Arc<ClientConfig>>,
-    /// How servers of other datacenters are dialed through gateways, whatever else is checked; none without a certificate and an
-    /// authority.
+    /// Dials servers in other datacenters through mesh gateways, always verifying their names.
+    /// `None` without a certificate and a CA.
     pub through_gateways: Option<Arc<ClientConfig>>,
-    /// The name of those who are dialed is checked.
+    /// Whether outgoing connections verify the server's host name.
     pub verify_name: bool,
-    /// Authorities whose certificates may prove the role of a server.
+    /// The CAs trusted to issue server certificates.
     pub role_roots: Arc<RootCertStore>,
-    /// Servers must prove their role to others.
+    /// Whether incoming server-only RPCs require a server certificate.
     pub verify_role: bool,
-    /// PEM of the authorities that were configured.
+    /// The manually configured CAs.
     pub manual: Vec<Certificate>,
 }
 
-/// All ports.
+/// The TLS configurations of all ports.
 pub(super) struct Ports {
     pub settings: Settings,
     pub internal_rpc: InternalRpc,
     pub https: Incoming,
     pub grpc: Incoming,
-    /// Clients of checks, with `enable_agent_tls_for_checks`.
+    /// Client configurations for health checks, if `enable_agent_tls_for_checks` is set.
     pub checks: Option<Clients>,
-    /// The certificate of the server port.
+    /// The certificate used for RPC.
     pub identity: Option<Identity>,
-    /// When the first of the certificates in use ends, seconds since 1970.
+    /// The earliest expiry of the certificates in use, as a Unix timestamp.
     pub end: Option<i64>,
 }
 
-/// When a certificate ends, seconds since 1970.
+/// Returns a certificate's expiry as a Unix timestamp.
 fn end_of(identity: &Identity) -> Option<i64> {
     Some(Parsed::of(identity.cert.first()?).ok()?.not_after)
 }
 
-/// Files of one block, read.
+/// The certificates and key loaded for one `tls` block.
 struct Material {
     authorities: Vec<Certificate>,
     identity: Option<Identity>,
@@ -103,7 +103,7 @@ impl Material {
         Ok(Material { authorities, identity })
     }
 
-    /// The rules between switches and files (`spec/acl-and-tls.md` 14.1).
+    /// Checks that the `verify_*` settings have the files they need (`spec/acl-and-tls.md` 14.1).
     fn check(&self, block: &TlsProtocol, settings: &Settings) -> Result<(), String> {
         let no_authority = self.authorities.is_empty() && !settings.auto;
         if block.verify_outgoing && no_authority {
@@ -122,10 +122,10 @@ impl Material {
 }
 
 impl Ports {
-    /// Reads the files and makes everything.
+    /// Loads the files and builds all configurations.
     ///
     /// # Errors
-    /// What is wrong with the files or the switches.
+    /// Returns an error if a file is invalid or the settings are inconsistent.
     pub fn build(settings: Settings, auto: &Auto) -> Result<Ports, String> {
         let tls = &settings.tls;
         let load = |block: &TlsProtocol| {
@@ -163,7 +163,7 @@ impl Ports {
         })
     }
 
-    /// The name by which a server is expected.
+    /// Returns the name that a server's certificate is verified against.
     pub fn expected_name(&self, datacenter: &str, address: IpAddr) -> ServerName<'static> {
         let by_address = || ServerName::IpAddress(address.into());
         if !self.internal_rpc.verify_name {
@@ -171,17 +171,18 @@ impl Ports {
         }
         let own = &self.settings.datacenter;
         let datacenter = if datacenter.is_empty() { own } else { datacenter };
-        // a datacenter whose name no certificate can carry is expected under a name that none has
+        // If the datacenter does not form a valid DNS name, fall back to the IP address.
         ServerName::try_from(self.settings.server_name(datacenter)).unwrap_or_else(|_| by_address())
     }
 }
 
-/// Stands for packets of the pool of all servers among type bytes. No connection can begin with it: it would announce TLS.
+/// Pseudo type byte for WAN gossip packets. No connection can start with it, because it would be
+/// taken for TLS.
 pub const GOSSIP_PACKETS: u8 = 0xfe;
-/// The same for a stream of that pool.
+/// Pseudo type byte for WAN gossip streams.
 pub const GOSSIP_STREAM: u8 = 0xff;
 
-/// Names of protocols on native TLS (`spec/rpc.md` 2), with their type bytes.
+/// ALPN protocols for native TLS (`spec/rpc.md` 2), and their type bytes.
 const NATIVE: [(&str, u8); 6] = [
     ("consul/rpc-single", 0),
     ("consul/rpc-multi", 4),
@@ -191,12 +192,12 @@ const NATIVE: [(&str, u8); 6] = [
     ("consul/wan-gossip/stream", GOSSIP_STREAM),
 ];
 
-/// The protocol name on native TLS that stands for a type byte.
+/// Returns the ALPN protocol for a type byte.
 pub fn native_protocol(kind: u8) -> Option<&'static str> {
     NATIVE.iter().find(|(_, known)| *known == kind).map(|(name, _)| *name)
 }
 
-/// The type byte that a protocol name on native TLS stands for.
+/// Returns the type byte for an ALPN protocol.
 pub fn native_kind(protocol: &[u8]) -> Option<u8> {
     NATIVE.iter().find(|(name, _)| name.as_bytes() == protocol).map(|(_, kind)| *kind)
 }
@@ -207,7 +208,7 @@ fn internal_rpc(settings: &Settings, material: Material, auto: &Auto) -> Result<
     let verify_name = block.verify_server_hostname || auto.verify_server_hostname;
     let role_roots = trusted(&material.authorities, auto, false);
     let trusted = trusted(&material.authorities, auto, true);
-    // the built-in authority signs for agents, which must not pass for servers
+    // The Connect CA also signs for client agents, which must not be able to impersonate servers.
     let servers = if role_roots.is_empty() { &trusted } else { &role_roots };
     let dials_tls = block.verify_outgoing || (settings.auto && !trusted.is_empty());
     let ask = Ask::of(block, &material.authorities, auto);
@@ -248,7 +249,8 @@ fn internal_rpc(settings: &Settings, material: Material, auto: &Auto) -> Result<
     })
 }
 
-/// The authorities that were configured or that servers told of; with the built-in ones if wanted.
+/// Builds a root store from the configured CAs and those received from the servers, optionally with
+/// the Connect roots.
 fn trusted(configured: &[Certificate], auto: &Auto, with_connect: bool) -> Arc<RootCertStore> {
     let mut store = pem::store(configured);
     store.add_parsable_certificates(auto.manual_roots.iter().cloned());
@@ -258,11 +260,11 @@ fn trusted(configured: &[Certificate], auto: &Auto, with_connect: bool) -> Arc<R
     Arc::new(store)
 }
 
-/// Whom a listener asks for a certificate.
+/// Whether a listener requires a client certificate.
 enum Ask {
-    /// Nobody.
+    /// No client certificate is requested.
     Nothing,
-    /// Everybody; it must lead to one of these.
+    /// A client certificate that chains to these roots is required (mTLS).
     For(Arc<RootCertStore>),
 }
 
@@ -275,8 +277,9 @@ impl Ask {
     }
 }
 
-/// The configuration of a listener; none without a certificate. `resume` lets clients continue earlier sessions, with keys
-/// that live as long as this configuration: after a reload everybody is verified anew.
+/// Builds a listener's configuration, or `None` without a certificate. `resume` enables session
+/// resumption. The ticket keys last only as long as this configuration, so a reload forces every
+/// client to be verified again.
 fn listener(
     block: &TlsProtocol,
     identity: Option<Identity>,
@@ -289,7 +292,7 @@ fn listener(
     let provider = provider_with(&block.tls_cipher_suites);
     let verifier: Arc<dyn ClientCertVerifier> = match ask {
         Ask::Nothing => WebPkiClientVerifier::no_client_auth(),
-        // no roots yet: nobody can be let in, and the agent waits for them
+        // No client can be verified until the agent receives its roots.
         Ask::For(roots) if roots.is_empty() => return Ok(None),
         Ask::For(roots) => WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
             .build()
@@ -310,18 +313,19 @@ fn listener(
     Ok(Some(Arc::new(config)))
 }
 
-/// What other clusters get on the gRPC port. Who comes with a token or a secret needs no certificate.
+/// Builds the gRPC configuration for cluster peers. They authenticate with a peering secret instead
+/// of a client certificate.
 pub(super) fn for_peers(settings: &Settings, identity: &Identity) -> Result<Option<Arc<ServerConfig>>, String> {
     listener(&settings.tls.grpc, Some(identity.clone()), Ask::Nothing, &[b"h2"], false)
 }
 
-/// What a server that is dialed must prove.
+/// How a dialed server's certificate is verified.
 enum Demand {
-    /// Its name, by a certificate that leads to one of these.
+    /// Verify the chain against these roots, and the host name.
     Name(Arc<RootCertStore>),
-    /// That its certificate leads to one of these.
+    /// Verify only the chain against these roots.
     Chain(Arc<RootCertStore>),
-    /// Nothing: the first question of an agent that knows no authority.
+    /// Skip verification, for the first request of an agent that has no CA.
     Nothing,
 }
 
@@ -331,7 +335,7 @@ impl Demand {
     }
 }
 
-/// The configuration for dialing servers.
+/// Builds a client configuration for dialing servers.
 fn dialer(block: &TlsProtocol, demand: Demand, identity: Option<Identity>) -> Result<Arc<ClientConfig>, String> {
     let verify_name = matches!(demand, Demand::Name(_));
     let builder = ClientConfig::builder_with_provider(provider_with(&block.tls_cipher_suites))

@@ -1,43 +1,43 @@
-//! What the configuration says about TLS, and the names of versions and cipher suites.
+//! TLS settings, and the names of protocol versions and cipher suites.
 
 use super::provider;
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, ProtocolVersion, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// One `tls.*` block after defaults were applied.
+/// One `tls.*` block, with `tls.defaults` applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsProtocol {
-    /// CA bundle; wins over `ca_path`.
+    /// CA bundle file. Takes precedence over `ca_path`.
     pub ca_file: String,
     /// Directory of CA files.
     pub ca_path: String,
-    /// Certificate.
+    /// Certificate file.
     pub cert_file: String,
-    /// Key.
+    /// Private key file.
     pub key_file: String,
-    /// Least version that is spoken.
+    /// Minimum TLS version.
     pub tls_min_version: MinVersion,
-    /// Suites by Go name.
+    /// Cipher suites, by their Go names.
     pub tls_cipher_suites: Vec<String>,
-    /// Demand a certificate of clients.
+    /// Whether to require client certificates (mTLS).
     pub verify_incoming: bool,
-    /// Dial with TLS and check the server's certificate.
+    /// Whether to dial with TLS and verify the server's certificate.
     pub verify_outgoing: bool,
-    /// Check the server's name.
+    /// Whether to verify the server's host name.
     pub verify_server_hostname: bool,
-    /// gRPC: serve the agent's own certificate.
+    /// Whether gRPC serves the certificate issued through auto TLS.
     pub use_auto_cert: bool,
 }
 
 impl TlsProtocol {
-    /// An authority was configured.
+    /// Returns whether a CA is configured.
     pub fn has_authority(&self) -> bool {
         !self.ca_file.is_empty() || !self.ca_path.is_empty()
     }
 }
 
-/// `tls`.
+/// The `tls` block and related top-level settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
     /// Server RPC.
@@ -46,38 +46,39 @@ pub struct TlsConfig {
     pub https: TlsProtocol,
     /// gRPC.
     pub grpc: TlsProtocol,
-    /// `server_name`.
+    /// Default server name for health checks.
     pub server_name: String,
-    /// TLS of checks uses the agent's certificate.
+    /// Whether health checks present the agent's certificate.
     pub enable_agent_tls_for_checks: bool,
 }
 
-/// All that a [`super::Configurator`] is made of.
+/// The input to a [`super::Configurator`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// The blocks.
+    /// The per-protocol settings.
     pub tls: TlsConfig,
     /// Name of the node.
     pub node_name: String,
-    /// Own datacenter.
+    /// The local datacenter.
     pub datacenter: String,
-    /// DNS domain, with or without a final dot.
+    /// DNS domain, with or without a trailing dot.
     pub domain: String,
-    /// The agent gets a certificate from the servers (`auto_encrypt.tls`, `auto_config.enabled`).
+    /// Whether the agent gets its certificate from the servers (`auto_encrypt.tls`,
+    /// `auto_config.enabled`).
     pub auto: bool,
-    /// A server that hands out certificates (`auto_encrypt.allow_tls`, `auto_config.authorization`): it accepts connections
-    /// without a client certificate for that.
+    /// Whether this server issues certificates (`auto_encrypt.allow_tls`,
+    /// `auto_config.authorization`), and so accepts those requests without a client certificate.
     pub allows_auto: bool,
 }
 
 impl Settings {
-    /// The name that a server of a datacenter carries: `server.<dc>.<domain>`.
+    /// Returns the name in the certificates of a datacenter's servers: `server.<dc>.<domain>`.
     pub fn server_name(&self, datacenter: &str) -> String {
         format!("server.{datacenter}.{}", self.domain.trim_end_matches('.'))
     }
 }
 
-/// The least version that is spoken.
+/// The minimum TLS version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MinVersion {
     /// TLS 1.2.
@@ -88,7 +89,7 @@ pub enum MinVersion {
 }
 
 impl MinVersion {
-    /// What a configuration asks for by this name. Versions before 1.2 may be asked for and are never spoken.
+    /// Parses a configured version name. Versions before 1.2 are accepted but treated as 1.2.
     pub fn parse(name: &str) -> Option<MinVersion> {
         match name {
             "TLS_AUTO" | "TLSv1_0" | "TLSv1_1" | "TLSv1_2" => Some(MinVersion::Tls12),
@@ -97,7 +98,7 @@ impl MinVersion {
         }
     }
 
-    /// Its name in a configuration.
+    /// Returns the name used in configuration files.
     pub fn name(self) -> &'static str {
         match self {
             MinVersion::Tls12 => "TLSv1_2",
@@ -106,8 +107,8 @@ impl MinVersion {
     }
 }
 
-/// Cipher suites of TLS 1.2 that a configuration may name. Those without a value are known and not spoken: they are open to
-/// padding attacks.
+/// The TLS 1.2 cipher suites that may be configured. The CBC suites map to `None`: they are
+/// recognized but unsupported, because they are vulnerable to padding oracle attacks.
 pub const SUITES: [(&str, Option<CipherSuite>); 10] = [
     ("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA", None),
     ("TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", None),
@@ -121,7 +122,7 @@ pub const SUITES: [(&str, Option<CipherSuite>); 10] = [
     ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", Some(CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256)),
 ];
 
-/// A suite by its name; the inner value is none for one that is known and not spoken.
+/// Looks up a cipher suite by name. Returns `Some(None)` if it is recognized but unsupported.
 pub fn suite(name: &str) -> Option<Option<CipherSuite>> {
     SUITES.iter().find(|(known, _)| *known == name).map(|(_, suite)| *suite)
 }
@@ -129,7 +130,7 @@ pub fn suite(name: &str) -> Option<Option<CipherSuite>> {
 static SINCE_1_3: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 static SINCE_1_2: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13, &rustls::version::TLS12];
 
-/// The versions that are spoken with this least one.
+/// Returns the supported versions from `min_version` up.
 pub(super) fn versions(least: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
     match least {
         MinVersion::Tls12 => SINCE_1_2,
@@ -139,24 +140,26 @@ pub(super) fn versions(least: MinVersion) -> &'static [&'static SupportedProtoco
 
 static ONLY_1_2: &[&SupportedProtocolVersion] = &[&rustls::version::TLS12];
 
-/// The versions that are spoken from one to another, by their names in a configuration; empty for no bound.
+/// Returns the supported versions between two configured names, inclusive. An empty name means no
+/// bound.
 ///
 /// # Errors
-/// There is none.
+/// Returns an error if the range contains no supported version.
 pub fn versions_between(
     oldest: &str,
     newest: &str,
 ) -> Result<&'static [&'static SupportedProtocolVersion], &'static str> {
     let least = MinVersion::parse(oldest).unwrap_or_default();
     match (least, newest) {
-        (_, "TLSv1_0" | "TLSv1_1") => Err("no version of TLS before 1.2 is spoken"),
+        (_, "TLSv1_0" | "TLSv1_1") => Err("TLS versions before 1.2 are not supported"),
         (MinVersion::Tls12, "TLSv1_2") => Ok(ONLY_1_2),
-        (MinVersion::Tls13, "TLSv1_2") => Err("no version of TLS is as old as the newest and as new as the oldest"),
+        (MinVersion::Tls13, "TLSv1_2") => Err("the minimum TLS version is greater than the maximum"),
         _ => Ok(versions(least)),
     }
 }
 
-/// The provider with these suites of TLS 1.2, in this order; all for an empty list. Those of TLS 1.3 always stay.
+/// Returns a provider limited to the given TLS 1.2 suites in order, or all of them if the list is
+/// empty. TLS 1.3 suites are always included.
 pub fn provider_with(suites: &[String]) -> Arc<CryptoProvider> {
     if suites.is_empty() {
         return provider();

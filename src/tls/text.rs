@@ -1,14 +1,14 @@
-//! Go's words for failed handshakes and certificates that are not valid.
+//! Formats rustls handshake and certificate errors as Go's messages.
 
 use rustls::{CertificateError, Error};
 use std::io;
 
-/// The error of TLS in an I/O error.
+/// Returns the TLS error inside an I/O error, if any.
 pub fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref::<Error>())
 }
 
-/// Go's text of what is wrong with a certificate, for a peer that should be called `name`.
+/// Formats a certificate error as Go does. `name` is the peer's expected name.
 pub fn certificate_text(reason: &CertificateError, name: &str) -> String {
     match reason {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -35,7 +35,7 @@ pub fn certificate_text(reason: &CertificateError, name: &str) -> String {
     }
 }
 
-/// Go's text of a failed handshake with `name`.
+/// Formats a handshake error as Go does. `name` is the peer's expected name.
 pub fn error_text(error: &Error, name: &str) -> String {
     match error {
         Error::InvalidCertificate(reason) => {
@@ -48,12 +48,12 @@ pub fn error_text(error: &Error, name: &str) -> String {
     }
 }
 
-/// `DnsName("a.test")` to `a.test`.
+/// Converts `DnsName("a.test")` to `a.test`.
 fn plain_name(shown: &str) -> &str {
     shown.split('"').nth(1).unwrap_or(shown)
 }
 
-/// `HandshakeFailure` to `handshake failure`.
+/// Converts `HandshakeFailure` to `handshake failure`.
 fn spaced(name: &str) -> String {
     let mut text = String::with_capacity(name.len() + 4);
     for c in name.chars() {
@@ -65,7 +65,7 @@ fn spaced(name: &str) -> String {
     text
 }
 
-/// The text with a small first letter.
+/// Lowercases the first character.
 pub(super) fn lower(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()

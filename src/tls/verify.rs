@@ -1,4 +1,5 @@
-//! Who is trusted: verifiers of server certificates, and the role that a client certificate proves.
+//! Certificate verification: relaxed verifiers for servers, and role checks for client
+//! certificates.
 
 use super::text;
 use super::{Certificate, provider};
@@ -10,16 +11,16 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use std::sync::Arc;
 
-/// What of a server's certificate is looked at, beside the signatures of the handshake, which always are.
+/// How much of a server's certificate is verified. Handshake signatures are always verified.
 #[derive(Debug)]
 enum Demand {
-    /// Nothing.
+    /// Accept any certificate.
     Nothing,
-    /// That it leads to an authority; not its name.
+    /// Verify the chain against these roots, but not the host name.
     Chain(Arc<RootCertStore>),
 }
 
-/// A verifier that demands less than the usual one.
+/// A server certificate verifier that skips the host name check, or all checks.
 #[derive(Debug)]
 pub struct Lenient {
     demand: Demand,
@@ -27,12 +28,13 @@ pub struct Lenient {
 }
 
 impl Lenient {
-    /// Any certificate will do: `tls_skip_verify`, `CONSUL_HTTP_SSL_VERIFY=false`.
+    /// Accepts any certificate, for `tls_skip_verify` and `CONSUL_HTTP_SSL_VERIFY=false`.
     pub fn anything() -> Arc<Lenient> {
         Arc::new(Lenient { demand: Demand::Nothing, provider: provider() })
     }
 
-    /// The certificate must lead to one of these authorities, whatever its name: `verify_outgoing` alone.
+    /// Verifies the chain but not the host name, for `verify_outgoing` without
+    /// `verify_server_hostname`.
     pub fn chain(roots: Arc<RootCertStore>) -> Arc<Lenient> {
         Arc::new(Lenient { demand: Demand::Chain(roots), provider: provider() })
     }
@@ -80,10 +82,11 @@ impl ServerCertVerifier for Lenient {
     }
 }
 
-/// Whether a client's chain leads to one of the authorities and may be used by clients; `name` is for the error alone.
+/// Verifies a client's chain against `roots` for client authentication, and returns the leaf.
+/// `name` is used only in the error.
 ///
 /// # Errors
-/// Go's words for what is missing.
+/// Returns Go's error message if the chain is empty or invalid.
 pub fn leads_to<'a>(
     chain: &'a [Certificate],
     roots: &Arc<RootCertStore>,
@@ -98,7 +101,7 @@ pub fn leads_to<'a>(
     Ok(cert)
 }
 
-/// An error about the certificate of somebody with this name, in Go's words.
+/// Formats a verification error as Go does. `name` is the peer's expected name.
 fn said(error: Error, name: &str) -> String {
     match error {
         Error::InvalidCertificate(reason) => text::certificate_text(&reason, name),
@@ -106,11 +109,11 @@ fn said(error: Error, name: &str) -> String {
     }
 }
 
-/// Whether a client's chain proves the role that has this name: it leads to one of the authorities, may be used by clients,
-/// and carries the name.
+/// Verifies a client's chain against `roots` for client authentication, and that the leaf is valid
+/// for the role name `name`.
 ///
 /// # Errors
-/// Go's words for what is missing.
+/// Returns Go's error message if the chain is invalid or the name does not match.
 pub fn proves_role(chain: &[Certificate], roots: &Arc<RootCertStore>, name: &str) -> Result<(), String> {
     let said = |error: Error| said(error, name);
     let cert = leads_to(chain, roots, name)?;
@@ -119,10 +122,10 @@ pub fn proves_role(chain: &[Certificate], roots: &Arc<RootCertStore>, name: &str
     verify_server_name(&cert, &expected).map_err(said)
 }
 
-/// Whether a new certificate leads to one of the authorities and carries a name.
+/// Verifies that a server certificate is signed by one of `roots` and is valid for `name`.
 ///
 /// # Errors
-/// Go's words for what is wrong.
+/// Returns Go's error message if the certificate is invalid or the name does not match.
 pub fn serves_as(cert: &Certificate, roots: &RootCertStore, name: &str) -> Result<(), String> {
     let said = |error: Error| said(error, name);
     let parsed = ParsedCertificate::try_from(cert).map_err(said)?;

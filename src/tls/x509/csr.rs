@@ -15,10 +15,10 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
 use x509_parser::prelude::FromDer;
 
-/// Longest request that is looked at, bytes of PEM.
+/// Maximum size of a PEM-encoded CSR in bytes.
 pub const MAX_CSR: usize = 64 << 10;
 
-/// A request whose holder has proven to have the key.
+/// A CSR whose signature has been verified, which proves possession of the key.
 #[derive(Clone, Debug)]
 pub struct Csr {
     /// Public key, DER.
@@ -27,19 +27,19 @@ pub struct Csr {
 }
 
 impl Csr {
-    /// A request for these names, PEM.
+    /// Creates a PEM-encoded CSR for the given names.
     ///
     /// # Errors
-    /// A name that cannot be encoded, or a key that cannot sign.
+    /// Returns an error if a name cannot be encoded or signing fails.
     pub fn make(key: &Key, names: &Request) -> Result<String, String> {
         let request = names.names().and_then(|params| params.serialize_request(key).map_err(EncodeError::from));
         Ok(pem_text("CERTIFICATE REQUEST", request.map_err(|error| error.to_string())?.der()))
     }
 
-    /// Reads a request and checks its signature.
+    /// Parses a PEM-encoded CSR and verifies its signature.
     ///
     /// # Errors
-    /// No request, a malformed one, or one that its key did not sign.
+    /// Returns an error if the CSR is missing, too large, malformed or not signed by its own key.
     pub fn from_pem(text: &str) -> Result<Csr, String> {
         if text.len() > MAX_CSR {
             return Err(format!("CSR is longer than {MAX_CSR} bytes"));
@@ -51,10 +51,10 @@ impl Csr {
         }
     }
 
-    /// The same from DER.
+    /// Parses a DER-encoded CSR and verifies its signature.
     ///
     /// # Errors
-    /// As [`Csr::from_pem`].
+    /// Returns an error if the CSR is malformed or not signed by its own key.
     pub fn from_der(bytes: &[u8]) -> Result<Csr, String> {
         const MALFORMED: &str = "x509: malformed certificate request";
         let [_, algorithm, _] = sequence::split(bytes).map_err(|_| MALFORMED)?;
@@ -66,18 +66,18 @@ impl Csr {
         Ok(Csr { public: request.certification_request_info.subject_pki.raw.to_vec(), names })
     }
 
-    /// Public key, DER.
+    /// Returns the DER-encoded public key.
     pub fn public(&self) -> &[u8] {
         &self.public
     }
 
-    /// The names that are wanted.
+    /// Returns the requested SANs.
     pub fn names(&self) -> &Names {
         &self.names
     }
 }
 
-/// The requested alternative names; `None` if the extension is malformed or occurs more than once.
+/// Returns the requested SANs, or `None` if the extension is malformed or occurs more than once.
 fn requested_names(request: &X509CertificationRequest<'_>) -> Option<Names> {
     let mut found = request
         .certification_request_info
@@ -163,7 +163,7 @@ mod tests {
         let text = Csr::make(&key, &wanted()).expect("a request");
         let (_, bytes) = pem::from_buf(&mut text.as_bytes()).expect("PEM").expect("a block");
         for end in 0..bytes.len() {
-            assert!(Csr::from_der(&bytes[..end]).is_err(), "cut at {end}");
+            assert!(Csr::from_der(&bytes[..end]).is_err(), "truncated at {end}");
             let mut changed = bytes.clone();
             changed[end] ^= 1;
             assert!(Csr::from_der(&changed).is_err(), "changed at {end}");

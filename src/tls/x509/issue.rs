@@ -1,4 +1,4 @@
-//! What goes into a certificate, and who signs it.
+//! Certificate templates and signing.
 
 use super::error::EncodeError;
 use super::key::{Key, key_id};
@@ -14,19 +14,18 @@ use rcgen::{
 use std::net::IpAddr;
 use time::OffsetDateTime;
 
-/// What a certificate may be used for.
+/// The intended use of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// Signs certificates and lists of revoked ones; with the number of authorities that may stand below it, if that is
-    /// limited.
+    /// A CA that signs certificates and CRLs, with an optional path length constraint.
     Authority(Option<u8>),
-    /// A server that also dials others.
+    /// A server, which is also valid for client authentication.
     Server,
-    /// A client that also listens.
+    /// A client, which is also valid for server authentication.
     Client,
-    /// Nothing is said.
+    /// No extended key usage.
     Unspecified,
-    /// A leaf of the mesh: client and server, keys may be agreed upon and data encrypted.
+    /// A service mesh leaf: client and server authentication, key agreement and data encipherment.
     Mesh,
 }
 
@@ -60,7 +59,7 @@ impl Usage {
     }
 }
 
-/// A certificate that is wanted.
+/// The template for a certificate or CSR.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The subject of another certificate, DER. In a certificate it replaces the two names below; a CSR ignores it.
@@ -73,24 +72,24 @@ pub struct Request {
     pub common_name: String,
     /// Serial number, big endian.
     pub serial: Vec<u8>,
-    /// Valid from, seconds since 1970.
+    /// Start of validity, as a Unix timestamp.
     pub not_before: i64,
-    /// Valid until, seconds since 1970.
+    /// End of validity, as a Unix timestamp.
     pub not_after: i64,
-    /// What it may be used for.
+    /// Determines the key usage and basic constraints extensions.
     pub usage: Usage,
-    /// DNS names.
+    /// DNS SANs.
     pub dns: Vec<String>,
-    /// Addresses.
+    /// IP SANs.
     pub ips: Vec<IpAddr>,
-    /// URIs.
+    /// URI SANs.
     pub uris: Vec<String>,
-    /// An authority: DNS domains below which it may sign; empty for all.
+    /// Name constraints for a CA: the DNS domains it may sign for. Empty means unconstrained.
     pub permitted: Vec<String>,
 }
 
 impl Request {
-    /// A request with a random serial number of 128 bits and no names.
+    /// Creates a template with a random 128-bit serial number and no names.
     pub fn new(usage: Usage, not_before: i64, not_after: i64) -> Request {
         let mut serial = vec![0; 16];
         rand::rng().fill_bytes(&mut serial);
@@ -110,7 +109,7 @@ impl Request {
         }
     }
 
-    /// The subject and its alternative names: the part that a CSR contains too.
+    /// Returns the subject and SANs, which are the parts that a CSR also contains.
     pub(super) fn names(&self) -> Result<CertificateParams, EncodeError> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -156,10 +155,10 @@ impl Request {
         Ok(params)
     }
 
-    /// Makes a self-signed certificate; DER.
+    /// Creates a DER-encoded self-signed certificate.
     ///
     /// # Errors
-    /// A name or a date that cannot be encoded, or a key that cannot sign.
+    /// Returns an error if a name or date cannot be encoded, or signing fails.
     pub fn self_signed(&self, key: &Key) -> Result<Vec<u8>, String> {
         self.sign(key.public(), None, &self.subject_key_id(key.public()), key).map_err(|error| error.to_string())
     }
@@ -232,7 +231,7 @@ fn date_time(seconds: i64) -> Result<OffsetDateTime, EncodeError> {
     time.filter(|time| (0..=9999).contains(&time.year())).ok_or(EncodeError::Validity)
 }
 
-/// An authority that signs.
+/// A CA that can sign certificates.
 #[derive(Clone, Debug)]
 pub struct Issuer {
     name: Vec<u8>,
@@ -241,10 +240,10 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// The authority of this certificate.
+    /// Creates an issuer from a CA certificate and its key.
     ///
     /// # Errors
-    /// A certificate that does not decode, or a key of another one.
+    /// Returns an error if the certificate is malformed or the key does not match it.
     pub fn new(certificate: &[u8], key: Key) -> Result<Issuer, String> {
         let parsed = Parsed::of(certificate)?;
         if parsed.public != key.public() {
@@ -253,10 +252,11 @@ impl Issuer {
         Ok(Issuer { name: parsed.subject.to_vec(), key_id: parsed.key_id.unwrap_or_default().to_vec(), key })
     }
 
-    /// Signs a certificate for a public key; DER.
+    /// Issues a DER-encoded certificate for a public key.
     ///
     /// # Errors
-    /// An unsupported public key, a name or a date that cannot be encoded, or a key that cannot sign.
+    /// Returns an error if the public key is unsupported, a name or date cannot be encoded, or
+    /// signing fails.
     pub fn issue(&self, request: &Request, public: &[u8]) -> Result<Vec<u8>, String> {
         request.sign(public, Some(&self.name), &self.key_id, &self.key).map_err(|error| error.to_string())
     }

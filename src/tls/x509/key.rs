@@ -31,7 +31,7 @@ pub struct Key {
     public_bits: Vec<u8>,
 }
 
-/// A PEM block.
+/// Encodes DER data as a PEM block.
 pub fn pem_text(label: &str, der: &[u8]) -> String {
     let mut text = format!("-----BEGIN {label}-----\n");
     let encoded = STANDARD.encode(der);
@@ -43,33 +43,34 @@ pub fn pem_text(label: &str, der: &[u8]) -> String {
     text
 }
 
-/// The ID that Consul gives a certificate: SHA-1 in hexadecimal with colons.
+/// Returns the ID that Consul gives a certificate: its SHA-1 as colon-separated hex.
 pub fn sha1_id(der: &[u8]) -> String {
     colons(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
 }
 
-/// Bytes in hexadecimal with colons.
+/// Formats bytes as colon-separated hex.
 pub(super) fn colons(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }
 
 impl Key {
-    /// A new ECDSA P-256 key, and its PEM (`EC PRIVATE KEY`, SEC 1).
+    /// Generates an ECDSA P-256 key, and returns it with its PEM encoding (`EC PRIVATE KEY`, SEC
+    /// 1).
     ///
     /// # Errors
-    /// The system has no random bytes.
+    /// Returns an error if the system's random number generator fails.
     pub fn generate() -> Result<(Key, String), String> {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
-            .map_err(|error| format!("cannot generate a key: {error}"))?;
-        let sec1 = sec1_of(pair.serialized_der()).map_err(|error| format!("cannot encode the key: {error}"))?;
+            .map_err(|error| format!("failed to generate a key: {error}"))?;
+        let sec1 = sec1_of(pair.serialized_der()).map_err(|error| format!("failed to encode the key: {error}"))?;
         let key = Key::from_der(&PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialized_der())))?;
         Ok((key, pem_text("EC PRIVATE KEY", &sec1)))
     }
 
-    /// A key from PEM: SEC 1, PKCS 1 or PKCS 8.
+    /// Parses a PEM key in SEC 1, PKCS #1 or PKCS #8 format.
     ///
     /// # Errors
-    /// No key, or one that is not supported.
+    /// Returns an error if there is no key or its type is unsupported.
     pub fn from_pem(pem: &[u8]) -> Result<Key, String> {
         let section = rustls::pki_types::pem::from_buf(&mut &pem[..]);
         match section {
@@ -96,12 +97,12 @@ impl Key {
         Ok(Key { signer: signer.into(), algorithm, public, public_bits: info.der_bytes().to_vec() })
     }
 
-    /// The public key as certificates carry it (`SubjectPublicKeyInfo`).
+    /// Returns the public key as a DER-encoded `SubjectPublicKeyInfo`.
     pub fn public(&self) -> &[u8] {
         &self.public
     }
 
-    /// The identifier of the public key: SHA-256 of it.
+    /// Returns the key identifier, which is the SHA-256 of the public key.
     pub fn id(&self) -> Vec<u8> {
         key_id(&self.public)
     }
@@ -123,7 +124,7 @@ impl rcgen::SigningKey for Key {
     }
 }
 
-/// SHA-256 of a public key.
+/// Returns the SHA-256 of a public key.
 pub(super) fn key_id(public: &[u8]) -> Vec<u8> {
     ring::digest::digest(&ring::digest::SHA256, public).as_ref().to_vec()
 }

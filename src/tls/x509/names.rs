@@ -21,7 +21,8 @@ fn borrowed(names: &[String]) -> Vec<&str> {
 }
 
 impl Names {
-    /// `None` if a name is malformed: skipping it would hide it from the checks on the number and kind of names.
+    /// Collects the names. Returns `None` if one is malformed, because skipping it would hide it
+    /// from the checks on the number and kind of names.
     pub(super) fn of(general: &[GeneralName<'_>]) -> Option<Names> {
         let mut names = Names::default();
         for name in general {
@@ -37,22 +38,22 @@ impl Names {
         Some(names)
     }
 
-    /// DNS names.
+    /// Returns the DNS SANs.
     pub fn dns(&self) -> Vec<&str> {
         borrowed(&self.dns)
     }
 
-    /// URIs.
+    /// Returns the URI SANs.
     pub fn uris(&self) -> Vec<&str> {
         borrowed(&self.uris)
     }
 
-    /// Email addresses.
+    /// Returns the email SANs.
     pub fn emails(&self) -> Vec<&str> {
         borrowed(&self.emails)
     }
 
-    /// IP addresses.
+    /// Returns the IP SANs.
     pub fn ips(&self) -> Vec<IpAddr> {
         self.ips.clone()
     }

@@ -1,4 +1,4 @@
-//! Reading certificates.
+//! X.509 certificate parsing.
 
 use super::names::Names;
 use rustls::pki_types::CertificateDer;
@@ -16,16 +16,16 @@ pub enum PeerUriError {
     /// The certificate, or one of its alternative names, does not decode.
     #[error("x509: malformed certificate")]
     Malformed,
-    /// It has this number of URI SANs, which is not one.
+    /// The certificate has this number of URI SANs instead of exactly one.
     #[error("a mesh certificate must have exactly one URI SAN, not {0}")]
     Count(usize),
 }
 
-/// The only URI SAN of a peer's certificate, which is its SPIFFE ID. It is read by webpki, the parser that verifies the
-/// chain; this function verifies nothing itself.
+/// Returns the only URI SAN of a peer's certificate, which is its SPIFFE ID. It is read by webpki,
+/// the parser that verifies the chain; this function verifies nothing itself.
 ///
 /// # Errors
-/// The certificate is malformed, or does not have exactly one URI SAN.
+/// Returns an error if the certificate is malformed or does not have exactly one URI SAN.
 pub fn peer_uri(certificate: &CertificateDer<'_>) -> Result<String, PeerUriError> {
     let end_entity = EndEntityCert::try_from(certificate).map_err(|_| PeerUriError::Malformed)?;
     let uris: Vec<&str> = end_entity.valid_uri_names().collect();
@@ -39,34 +39,34 @@ pub fn peer_uri(certificate: &CertificateDer<'_>) -> Result<String, PeerUriError
     }
 }
 
-/// Parts of a certificate. Use [`peer_uri`] to identify a peer.
+/// The fields of a certificate. Use [`peer_uri`] to identify a peer.
 #[derive(Clone, Debug)]
 pub struct Parsed<'a> {
     /// Serial number, big endian.
     pub serial: &'a [u8],
     /// Name of the issuer, DER.
     pub issuer: &'a [u8],
-    /// Valid from, seconds since 1970.
+    /// Start of validity, as a Unix timestamp.
     pub not_before: i64,
-    /// Valid until, seconds since 1970.
+    /// End of validity, as a Unix timestamp.
     pub not_after: i64,
     /// Name of the subject, DER.
     pub subject: &'a [u8],
     /// Public key, DER.
     pub public: &'a [u8],
-    /// Identifier of the public key.
+    /// The subject key identifier.
     pub key_id: Option<&'a [u8]>,
-    /// Identifier of the key that signed.
+    /// The authority key identifier.
     pub issuer_key_id: Option<&'a [u8]>,
-    /// Alternative names.
+    /// Subject alternative names.
     names: Names,
 }
 
 impl<'a> Parsed<'a> {
-    /// Reads a certificate.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// `x509: malformed certificate`.
+    /// Returns an error if the certificate is malformed.
     pub fn of(certificate: &'a [u8]) -> Result<Parsed<'a>, String> {
         Parsed::read(certificate).ok_or_else(|| "x509: malformed certificate".to_owned())
     }
@@ -101,38 +101,38 @@ impl<'a> Parsed<'a> {
         Some(parsed)
     }
 
-    /// DNS names.
+    /// Returns the DNS SANs.
     pub fn dns(&self) -> Vec<&str> {
         self.names.dns()
     }
 
-    /// URIs.
+    /// Returns the URI SANs.
     pub fn uris(&self) -> Vec<&str> {
         self.names.uris()
     }
 
-    /// The serial number in hexadecimal with colons.
+    /// Returns the serial number as colon-separated hex.
     pub fn serial_text(&self) -> String {
         super::key::colons(self.serial)
     }
 
-    /// The same of the bytes that a certificate was made with.
+    /// Formats raw serial number bytes as colon-separated hex, without leading zeros.
     pub fn serial_of(bytes: &[u8]) -> String {
         let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len().saturating_sub(1));
         super::key::colons(&bytes[start..])
     }
 
-    /// The identifier of the public key in hexadecimal with colons.
+    /// Returns the subject key identifier as colon-separated hex.
     pub fn key_id_text(&self) -> String {
         super::key::colons(self.key_id.unwrap_or_default())
     }
 
-    /// The identifier of the key that signed, in hexadecimal with colons.
+    /// Returns the authority key identifier as colon-separated hex.
     pub fn issuer_key_id_text(&self) -> String {
         super::key::colons(self.issuer_key_id.unwrap_or_default())
     }
 
-    /// `ec` or `rsa`, and the length of the key in bits.
+    /// Returns the key type (`ec` or `rsa`) and its size in bits.
     pub fn key_kind(&self) -> Option<(&'static str, i64)> {
         let (_, info) = SubjectPublicKeyInfo::from_der(self.public).ok()?;
         if let PublicKey::RSA(key) = info.parsed().ok()? {

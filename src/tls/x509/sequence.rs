@@ -1,6 +1,6 @@
 //! A DER `SEQUENCE` as a list of encoded elements, for fields that must be copied or compared byte for byte.
 
-/// The elements of a sequence, which must have exactly `N` and be followed by nothing.
+/// Splits a sequence into its elements. It must have exactly `N`, with no trailing data.
 pub(super) fn split<const N: usize>(der: &[u8]) -> yasna::ASN1Result<[Vec<u8>; N]> {
     yasna::parse_der(der, |reader| {
         reader.read_sequence(|reader| {
@@ -13,7 +13,7 @@ pub(super) fn split<const N: usize>(der: &[u8]) -> yasna::ASN1Result<[Vec<u8>; N
     })
 }
 
-/// The sequence of these encoded elements.
+/// Joins encoded elements into a sequence.
 pub(super) fn join(elements: &[&[u8]]) -> Vec<u8> {
     yasna::construct_der(|writer| {
         writer.write_sequence(|writer| elements.iter().for_each(|element| writer.next().write_der(element)));

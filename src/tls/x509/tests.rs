@@ -1,4 +1,4 @@
-//! Certificates that are made must be accepted by those who verify them, and read back as they were wanted.
+//! Tests that issued certificates verify and round-trip through the parser.
 
 use super::*;
 use crate::verify::proves_role;
@@ -23,7 +23,7 @@ fn authority() -> (Vec<u8>, Key) {
 #[test]
 fn a_leaf_is_read_back_as_it_was_wanted() {
     let (ca, key) = authority();
-    let issuer = Issuer::new(&ca, key).expect("an authority");
+    let issuer = Issuer::new(&ca, key).expect("a CA");
     let (leaf_key, _) = Key::generate().expect("a key");
     let request = Request {
         common_name: "server.dc1.consul".into(),
@@ -46,7 +46,7 @@ fn a_leaf_is_read_back_as_it_was_wanted() {
 #[test]
 fn chains_are_accepted_by_the_verifier_and_roles_are_told_apart() {
     let (ca, key) = authority();
-    let issuer = Issuer::new(&ca, key).expect("an authority");
+    let issuer = Issuer::new(&ca, key).expect("a CA");
     let (leaf_key, _) = Key::generate().expect("a key");
     let leaf = |name: &str, usage, until| {
         let request =
@@ -98,7 +98,7 @@ fn keys_come_back_from_their_pem_and_belong_to_one_certificate() {
 fn cut_certificates_are_refused() {
     let (ca, _) = authority();
     for end in 0..ca.len() {
-        assert!(Parsed::of(&ca[..end]).is_err(), "cut at {end}");
+        assert!(Parsed::of(&ca[..end]).is_err(), "truncated at {end}");
     }
 }
 
