@@ -1,16 +1,17 @@
-//! How many of something each address has, so that one of them cannot take it all.
+//! Per-IP-address concurrency limits, so that one client cannot exhaust a resource.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Places taken by address; clones share them.
+/// Counts the slots in use per address. Clones share the counts.
 #[derive(Clone, Debug, Default)]
 pub struct AddressSlots(Arc<Mutex<HashMap<IpAddr, usize>>>);
 
 impl AddressSlots {
-    /// Takes a slot of `address`, which may have `limit` of them; 0 is no limit.
+    /// Acquires a slot for `address`. Returns `None` if it already has `limit` slots; 0 means no
+    /// limit.
     pub fn take(&self, address: IpAddr, limit: usize) -> Option<Slot> {
         let mut taken = self.0.lock();
         let count = taken.entry(address).or_default();
@@ -22,7 +23,7 @@ impl AddressSlots {
     }
 }
 
-/// A slot, given back when dropped.
+/// An acquired slot, released on drop.
 #[derive(Debug)]
 pub struct Slot {
     slots: AddressSlots,

@@ -1,4 +1,4 @@
-//! The certificate authority of the mesh, which also signs the certificates of agents (`spec/mesh.md` 4, 6;
+//! Types of the Connect CA, which signs service mesh and agent certificates (`spec/mesh.md` 4, 6;
 //! `spec/snapshot.md` 3.3).
 
 use super::requests::{replies, writes};
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A root of the authority.
+/// A CA root.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaRoot {
     /// SHA-1 of the certificate, hexadecimal with colons.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Name for humans.
+    /// Human-readable name.
     pub name: String,
     /// Serial number of the certificate.
     pub serial_number: u64,
     /// Identifier of the key that signs leaves, hexadecimal with colons.
     #[serde(rename = "SigningKeyID")]
     pub signing_key_id: String,
-    /// Cluster id under which it was made.
+    /// The cluster ID under which the root was created.
     pub external_trust_domain: String,
     /// Valid from.
     pub not_before: Timestamp,
@@ -30,20 +30,20 @@ pub struct CaRoot {
     pub not_after: Timestamp,
     /// The certificate, PEM.
     pub root_cert: String,
-    /// Certificates that go behind each leaf, PEM.
+    /// PEM-encoded intermediates that are appended to each leaf certificate.
     pub intermediate_certs: Option<Vec<String>>,
     /// Never filled in by the built-in provider.
     pub signing_cert: String,
     /// Never filled in by the built-in provider.
     #[debug("{}", hidden(signing_key))]
     pub signing_key: String,
-    /// The one that signs.
+    /// Whether this is the root that currently signs.
     pub active: bool,
-    /// When another one took over; the zero instant before.
+    /// When the root was rotated out; the zero time until then.
     pub rotated_out_at: Timestamp,
     /// `ec` or `rsa`.
     pub private_key_type: String,
-    /// Length of the key.
+    /// Key length in bits.
     pub private_key_bits: i64,
     /// Raft index of the insert.
     pub create_index: Index,
@@ -51,24 +51,25 @@ pub struct CaRoot {
     pub modify_index: Index,
 }
 
-/// Free settings of a provider, as they were given.
+/// The free-form configuration of a CA provider, stored as submitted.
 pub type CaProviderConfig = Option<BTreeMap<String, serde_json::Value>>;
 
-/// The authority's configuration.
+/// The CA configuration.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaConfiguration {
     /// Id of the cluster, a UUID; never changes.
     #[serde(rename = "ClusterID")]
     pub cluster_id: String,
-    /// `consul` is the built-in one.
+    /// The provider's name; `consul` is the built-in one.
     pub provider: String,
-    /// Settings of the provider; a private key may be among them.
+    /// Provider-specific configuration, which may contain a private key.
     #[debug("{}", hidden(config))]
     pub config: CaProviderConfig,
-    /// What a provider keeps for itself.
+    /// Opaque state of the provider.
     pub state: StringMap,
-    /// A change of the root may leave those without trust who know only the old one.
+    /// Allows rotating the root without cross-signing, although clients that know only the old root
+    /// lose trust.
     pub force_without_cross_signing: bool,
     /// Raft index of the insert.
     pub create_index: Index,
@@ -76,14 +77,14 @@ pub struct CaConfiguration {
     pub modify_index: Index,
 }
 
-/// What the built-in provider keeps.
+/// The persistent state of the built-in CA provider.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaProviderState {
-    /// Hash of the settings that it belongs to.
+    /// Hash of the provider configuration that this state belongs to.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The key that signs.
+    /// The signing key.
     #[debug("{}", hidden(private_key))]
     pub private_key: String,
     /// The root, PEM.
@@ -96,33 +97,33 @@ pub struct CaProviderState {
     pub modify_index: Index,
 }
 
-/// What a [`CaRequest`] does.
+/// The operation of a [`CaRequest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CaOp {
-    /// Nothing: a request of an operator says by its method what it is.
+    /// Unset: in an operator's request, the RPC method implies the operation.
     #[default]
     #[serde(rename = "")]
     Nothing,
     /// Stores the configuration.
     SetConfig,
-    /// Replaces all roots, if they are still as old as the index says.
+    /// Replaces all roots if the request's index matches (check-and-set).
     SetRoots,
-    /// Both at once, or nothing.
+    /// Sets the roots and the configuration atomically.
     SetRootsConfig,
-    /// Stores what the provider keeps.
+    /// Stores a provider state.
     SetProviderState,
-    /// Removes what the provider keeps.
+    /// Deletes a provider state.
     DeleteProviderState,
-    /// Takes a serial number.
+    /// Allocates a serial number.
     IncrementProviderSerial,
 }
 
-/// A change of the authority.
+/// A request to change the CA.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaRequest {
-    /// What is to be done.
+    /// The operation.
     pub op: CaOp,
     /// Target datacenter.
     pub datacenter: String,
@@ -130,16 +131,16 @@ pub struct CaRequest {
     pub index: Index,
     /// The configuration.
     pub config: Option<CaConfiguration>,
-    /// What the provider keeps.
+    /// The provider state.
     pub provider_state: Option<CaProviderState>,
     /// The roots.
     pub roots: Option<Vec<CaRoot>>,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// What a [`CaLeafRequest`] does.
+/// The operation of a [`CaLeafRequest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CaLeafOp {
@@ -148,34 +149,35 @@ pub enum CaLeafOp {
     IncrementIndex,
 }
 
-/// A leaf is being signed: it gets a serial number, and the index of leaves moves.
+/// Records the signing of a leaf certificate: allocates a serial number and advances the leaf
+/// index.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaLeafRequest {
-    /// What is done.
+    /// The operation.
     pub op: CaLeafOp,
     /// Target datacenter.
     pub datacenter: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// A certificate is wanted.
+/// A request to sign a certificate.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaSignRequest {
     /// Target datacenter.
     pub datacenter: String,
-    /// The request of its holder, PEM.
+    /// PEM-encoded certificate signing request.
     #[serde(rename = "CSR")]
     pub csr: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// A certificate that was signed.
+/// A signed leaf certificate.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IssuedCert {
@@ -184,66 +186,66 @@ pub struct IssuedCert {
     /// The certificate with its chain, PEM.
     #[serde(rename = "CertPEM")]
     pub cert_pem: String,
-    /// Filled in by its holder only.
+    /// The private key. Only the certificate's holder fills it in.
     #[serde(rename = "PrivateKeyPEM")]
     #[debug("{}", hidden(private_key_pem))]
     pub private_key_pem: String,
-    /// Name of the service, where it is for one.
+    /// The service name, for a service certificate.
     pub service: String,
-    /// Its identity.
+    /// The service's SPIFFE ID.
     #[serde(rename = "ServiceURI")]
     pub service_uri: String,
-    /// Name of the agent, where it is for one.
+    /// The node name, for an agent certificate.
     pub agent: String,
-    /// Its identity.
+    /// The agent's SPIFFE ID.
     #[serde(rename = "AgentURI")]
     pub agent_uri: String,
-    /// `mesh-gateway`, where it is for those.
+    /// `mesh-gateway`, for a mesh gateway certificate.
     pub kind: String,
-    /// Their identity.
+    /// The mesh gateway's SPIFFE ID.
     #[serde(rename = "KindURI")]
     pub kind_uri: String,
-    /// Identity of servers, where it is for those.
+    /// The SPIFFE ID, for a server certificate.
     #[serde(rename = "ServerURI")]
     pub server_uri: String,
     /// Valid from.
     pub valid_after: Timestamp,
     /// Valid until.
     pub valid_before: Timestamp,
-    /// Raft index of its signing.
+    /// Raft index at which it was signed.
     pub create_index: Index,
-    /// Raft index of its signing.
+    /// Raft index at which it was signed.
     pub modify_index: Index,
 }
 
 replies! {
     /// The roots.
     IndexedCaRoots {
-        /// Id of the one that signs.
+        /// ID of the active root.
         #[serde(rename = "ActiveRootID")]
         active_root_id: String,
-        /// `<cluster id>.consul`; identities begin with it.
+        /// The SPIFFE trust domain, `<cluster id>.consul`.
         trust_domain: String,
         /// The roots.
         roots: Vec<Arc<CaRoot>>,
     }
 }
 
-/// What an agent gets that asked for its first certificate.
+/// The auto-encrypt response to an agent's first certificate request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SignedResponse {
-    /// Its certificate.
+    /// The agent's certificate.
     pub issued_cert: IssuedCert,
-    /// The roots of the authority.
+    /// The Connect CA's roots.
     #[serde(rename = "ConnectCARoots")]
     pub connect_ca_roots: IndexedCaRoots,
-    /// The authorities that the servers are configured with, PEM.
+    /// PEM-encoded CA certificates from the servers' configuration.
     #[serde(rename = "ManualCARoots", deserialize_with = "super::value::null_default")]
     pub manual_ca_roots: Vec<String>,
     /// Never filled in.
     pub gossip_key: String,
-    /// The names of servers are to be checked.
+    /// Whether the agent must verify server hostnames.
     pub verify_server_hostname: bool,
 }
 

@@ -15,16 +15,16 @@ pub const SERF_CHECK: &str = "serfHealth";
 /// Id of the check of a node in maintenance.
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 
-/// What ids of checks of services in maintenance begin with.
+/// Prefix of the check IDs of services in maintenance mode.
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
 /// Status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CheckStatus {
-    /// All is well.
+    /// Healthy.
     Passing,
-    /// Reachable but in trouble.
+    /// Reachable but degraded.
     Warning,
     /// Out of service; the state of a check that has not run yet.
     #[default]
@@ -32,7 +32,7 @@ pub enum CheckStatus {
 }
 
 impl CheckStatus {
-    /// The text of the API.
+    /// Returns the status as spelled in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             CheckStatus::Passing => "passing",
@@ -41,7 +41,7 @@ impl CheckStatus {
         }
     }
 
-    /// Reads the text of the API.
+    /// Parses a status as spelled in the API.
     pub fn parse(text: &str) -> Option<Self> {
         [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical].into_iter().find(|s| s.as_str() == text)
     }
@@ -62,11 +62,12 @@ pub struct HealthCheck {
     /// Check id, unique on its node.
     #[serde(rename = "CheckID")]
     pub check_id: String,
-    /// Name for humans.
+    /// Human-readable name.
     pub name: String,
-    /// `passing`, `warning` or `critical`; free text can arrive through the catalog and is kept.
+    /// `passing`, `warning` or `critical`. Other strings registered through the catalog are
+    /// preserved.
     pub status: String,
-    /// Notes for humans.
+    /// Human-readable notes.
     pub notes: String,
     /// Last output.
     pub output: String,
@@ -75,7 +76,7 @@ pub struct HealthCheck {
     pub service_id: String,
     /// Name of that service.
     pub service_name: String,
-    /// Tags of that service when the check was stored; null in what others write of node checks.
+    /// The service's tags when the check was stored. Consul writes null for node checks.
     #[serde(deserialize_with = "super::value::null_default")]
     pub service_tags: Vec<String>,
     /// Kind: `http`, `ttl`, ... or empty.
@@ -96,19 +97,19 @@ pub struct HealthCheck {
     pub create_index: Index,
     /// Raft index of the last change.
     pub modify_index: Index,
-    /// Since when the stored row has its status; zero when that is not known. Beside the row in the log, in snapshots and in
-    /// answers, since other makes have no such field.
+    /// When the stored check got its current status; zero if unknown. Consul has no such field, so
+    /// the log, snapshots and responses carry it outside the row.
     #[serde(skip)]
     pub since: Timestamp,
 }
 
 impl HealthCheck {
-    /// It stands for somebody at work there, not for a fault.
+    /// Returns whether this check marks maintenance mode rather than a failure.
     pub fn is_maintenance(&self) -> bool {
         self.check_id == NODE_MAINTENANCE || self.check_id.starts_with(SERVICE_MAINTENANCE)
     }
 
-    /// The status when it is one of the three known ones.
+    /// Returns the status if it is one of the three known ones.
     pub fn known_status(&self) -> Option<CheckStatus> {
         CheckStatus::parse(&self.status)
     }
@@ -132,16 +133,16 @@ pub struct CheckDefinition {
     /// Time limit of a run.
     #[serde(skip_serializing_if = "is_zero")]
     pub timeout: GoDuration,
-    /// Reaping time.
+    /// How long the check may be critical before its service is deregistered.
     #[serde(skip_serializing_if = "is_zero")]
     pub deregister_critical_service_after: GoDuration,
     /// URL.
     #[serde(rename = "HTTP", skip_serializing_if = "String::is_empty")]
     pub http: String,
-    /// TLS name.
+    /// Server name for SNI and certificate verification.
     #[serde(rename = "TLSServerName", skip_serializing_if = "String::is_empty")]
     pub tls_server_name: String,
-    /// Do not verify.
+    /// Skips certificate verification.
     #[serde(rename = "TLSSkipVerify", skip_serializing_if = "is_zero")]
     pub tls_skip_verify: bool,
     /// HTTP headers.
@@ -209,8 +210,9 @@ fn on() -> bool {
     true
 }
 
-/// The definition of a check that an agent runs (`spec/services-and-checks.md` 3.1); JSON durations are numbers
-/// because this is the persisted form. Registration bodies with text durations are read as well.
+/// The definition of a check that an agent runs (`spec/services-and-checks.md` 3.1). This is the
+/// persisted form, so JSON durations are written as numbers. Duration strings in registration
+/// bodies are also accepted.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckType {
@@ -274,10 +276,10 @@ pub struct CheckType {
     /// OS service name.
     #[serde(rename = "OSService")]
     pub os_service: String,
-    /// TLS name.
+    /// Server name for SNI and certificate verification.
     #[serde(rename = "TLSServerName")]
     pub tls_server_name: String,
-    /// Do not verify.
+    /// Skips certificate verification.
     #[serde(rename = "TLSSkipVerify")]
     pub tls_skip_verify: bool,
     /// Time limit of a run.
@@ -286,11 +288,11 @@ pub struct CheckType {
     /// Time to live.
     #[serde(rename = "TTL", with = "nanos")]
     pub ttl: GoDuration,
-    /// Results in a row before passing.
+    /// Consecutive successes before passing.
     pub success_before_passing: i64,
-    /// Failures in a row before warning.
+    /// Consecutive failures before warning.
     pub failures_before_warning: i64,
-    /// Failures in a row before critical.
+    /// Consecutive failures before critical.
     pub failures_before_critical: i64,
     /// HTTP URL through the proxy.
     #[serde(rename = "ProxyHTTP", skip_serializing_if = "String::is_empty")]
@@ -298,7 +300,7 @@ pub struct CheckType {
     /// gRPC target through the proxy.
     #[serde(rename = "ProxyGRPC", skip_serializing_if = "String::is_empty")]
     pub proxy_grpc: String,
-    /// Reaping time.
+    /// How long the check may be critical before its service is deregistered.
     #[serde(with = "nanos")]
     pub deregister_critical_service_after: GoDuration,
     /// Output limit, bytes.
@@ -306,8 +308,8 @@ pub struct CheckType {
 }
 
 impl CheckType {
-    /// The checks of a service that is registered with a `Check` and with `Checks`. A `Check` that says nothing is none: some clients
-    /// always send one.
+    /// Merges a registration's `Check` and `Checks`. An empty `Check` is dropped, because some
+    /// clients always send one.
     pub fn all_of(single: Option<CheckType>, others: Vec<CheckType>) -> Vec<CheckType> {
         single.filter(|check| !check.says_nothing()).into_iter().chain(others).collect()
     }
@@ -315,7 +317,7 @@ impl CheckType {
     fn says_nothing(&self) -> bool {
         let said = CheckType {
             script_args: self.script_args.clone().filter(|args| !args.is_empty()),
-            // on when it is left out
+            // This field defaults to true when omitted.
             h2ping_use_tls: false,
             ..self.clone()
         };
@@ -330,6 +332,6 @@ pub struct ServiceCheckRef {
     /// Check id on the session's node.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub namespace: String,
 }

@@ -28,19 +28,21 @@ pub enum CheckKind {
 }
 
 impl CheckKind {
-    /// What a definition runs as when several kinds are set; `None` when none is.
+    /// Returns the kind that a definition runs as, by precedence if several are set. Returns `None`
+    /// if none is.
     pub fn of(def: &CheckType) -> Option<CheckKind> {
         RUN_ORDER.iter().find(|(_, is)| is(def)).map(|(kind, _)| *kind)
     }
 
-    /// The `Type` that is reported for a definition: the same kinds in another order; `""` for none.
+    /// Returns the `Type` reported for a definition, which uses a different precedence; `""` for
+    /// none.
     pub fn reported(def: &CheckType) -> &'static str {
         use CheckKind::*;
         const ORDER: [CheckKind; 10] = [Grpc, Http, Ttl, Tcp, Udp, Alias, Docker, Script, H2Ping, OsService];
         ORDER.into_iter().find(|kind| kind.is_set(def)).map_or("", CheckKind::as_str)
     }
 
-    /// The text of the API.
+    /// Returns the kind as spelled in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             CheckKind::Ttl => "ttl",
@@ -67,7 +69,7 @@ fn has_args(def: &CheckType) -> bool {
     def.script_args.as_ref().is_some_and(|args| !args.is_empty())
 }
 
-/// Kinds in the order in which a runner looks at them.
+/// Kinds in order of precedence for running.
 const RUN_ORDER: [(CheckKind, IsKind); 10] = [
     (CheckKind::Ttl, |def| def.ttl.0 != 0),
     (CheckKind::Http, |def| !def.http.is_empty() && def.interval.0 != 0),
@@ -81,8 +83,8 @@ const RUN_ORDER: [(CheckKind, IsKind); 10] = [
     (CheckKind::Alias, |def| !def.alias_node.is_empty() || !def.alias_service.is_empty()),
 ];
 
-/// Checks a definition; the error is the bare reason, callers put their prefix in front (`Invalid check: ` for HTTP,
-/// `check "name": ` for configuration).
+/// Validates a definition. The error has no prefix; callers add `Invalid check: ` for HTTP or
+/// `check "name": ` for configuration.
 pub fn validate(def: &CheckType) -> Result<(), String> {
     let active = has_args(def)
         || [&def.http, &def.tcp, &def.udp, &def.grpc, &def.h2ping, &def.os_service]

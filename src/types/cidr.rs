@@ -13,7 +13,8 @@ pub struct Cidr {
 }
 
 impl Cidr {
-    /// True when the address lies in the network; an IPv4-mapped IPv6 address counts as IPv4.
+    /// Returns whether the network contains the address. An IPv4-mapped IPv6 address counts as
+    /// IPv4.
     pub fn contains(&self, ip: IpAddr) -> bool {
         let number = |ip: IpAddr| match ip.to_canonical() {
             IpAddr::V4(v4) => (u128::from(u32::from(v4)) << 96, 32),
@@ -27,7 +28,7 @@ impl Cidr {
 impl std::str::FromStr for Cidr {
     type Err = String;
 
-    /// Parses `10.0.0.0/8`; the error is the reference's text.
+    /// Parses `10.0.0.0/8`. The error message matches Consul's.
     fn from_str(text: &str) -> Result<Self, String> {
         let invalid = || format!("invalid CIDR address: {text}");
         let (address, bits) = text.split_once('/').ok_or_else(invalid)?;

@@ -21,11 +21,11 @@ impl Request for Empty {
     }
 }
 
-/// How far a server's raft is.
+/// A server's Raft progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftStats {
-    /// Time since the leader was heard of: `0` on the leader, `12.3ms`, `never`.
+    /// Time since the last contact with the leader: `0` on the leader, `12.3ms`, `never`.
     pub last_contact: String,
     /// Term of the last entry.
     pub last_term: u64,
@@ -33,7 +33,7 @@ pub struct RaftStats {
     pub last_index: Index,
 }
 
-/// Who a server is, in autopilot's state.
+/// A server's identity in the autopilot state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotServer {
@@ -52,7 +52,7 @@ pub struct AutopilotServer {
     pub meta: StringMap,
     /// Raft protocol.
     pub raft_version: u64,
-    /// It leads.
+    /// Whether the server is the leader.
     pub is_leader: bool,
     /// `voter`.
     pub node_type: String,
@@ -73,21 +73,21 @@ pub struct AutopilotServerHealth {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotServerState {
-    /// Who it is.
+    /// The server's identity.
     pub server: AutopilotServer,
     /// `leader`, `voter`, `non-voter`, `staging` or `none`.
     pub state: String,
-    /// How far its raft is.
+    /// The server's Raft progress.
     pub stats: AutopilotServerStats,
-    /// Its health.
+    /// The server's health.
     pub health: AutopilotServerHealth,
 }
 
-/// How far a server's raft is, in autopilot's state.
+/// A server's Raft progress in the autopilot state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotServerStats {
-    /// Time since the leader was heard of.
+    /// Time since the last contact with the leader.
     pub last_contact: super::GoDuration,
     /// Term of the last entry.
     pub last_term: u64,
@@ -101,7 +101,7 @@ pub struct AutopilotServerStats {
 pub struct AutopilotState {
     /// All servers are healthy.
     pub healthy: bool,
-    /// Voters that may fail.
+    /// Number of voters that can fail without losing quorum.
     pub failure_tolerance: i64,
     /// The servers by id.
     pub servers: BTreeMap<String, AutopilotServerState>,
@@ -112,7 +112,7 @@ pub struct AutopilotState {
 }
 
 impl AutopilotState {
-    /// The state of servers whose health is known, with their nodes' metadata.
+    /// Builds the state from the servers' health and their nodes' metadata.
     pub fn of(health: &super::operator::ClusterHealth, meta: impl Fn(&ServerHealth) -> StringMap) -> AutopilotState {
         let state = |server: &ServerHealth| match (server.leader, server.voter) {
             (true, _) => "leader",
@@ -172,16 +172,16 @@ pub struct EventFireRequest {
     pub query: QueryOptions,
 }
 
-/// The event was fired.
+/// The reply to an [`EventFireRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EventFireResponse {
-    /// About the answer.
+    /// Query metadata.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }
 
-/// Works on the gossip keys of all pools, in all datacenters unless forwarded or local.
+/// A keyring operation on all gossip pools, in all datacenters unless it is forwarded or local.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeyringRequest {
@@ -192,22 +192,22 @@ pub struct KeyringRequest {
     /// The key, base64.
     #[debug("{}", hidden(key))]
     pub key: String,
-    /// The second hop: only this datacenter's LAN.
+    /// Set on the second hop, which affects only this datacenter's LAN pool.
     pub forwarded: bool,
-    /// Only the own agent's view.
+    /// Restricts the operation to the local datacenter.
     pub local_only: bool,
-    /// How many members relay each answer.
+    /// How many members relay each response.
     pub relay_factor: u8,
     /// Options.
     #[serde(flatten)]
     pub query: QueryOptions,
 }
 
-/// What one gossip pool answered.
+/// The result of a keyring operation in one gossip pool.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeyringResponse {
-    /// The WAN pool.
+    /// Whether this is the WAN pool.
     #[serde(rename = "WAN")]
     pub wan: bool,
     /// Datacenter.
@@ -216,27 +216,27 @@ pub struct KeyringResponse {
     pub segment: String,
     /// Administrative partition, empty here.
     pub partition: String,
-    /// Texts by node.
+    /// Messages by node name.
     pub messages: StringMap,
-    /// Members by key.
+    /// Number of members that have each key.
     #[debug("{}", hidden(keys))]
     pub keys: BTreeMap<String, i64>,
-    /// Members by primary key.
+    /// Number of members that use each key as their primary key.
     #[debug("{}", hidden(primary_keys))]
     pub primary_keys: BTreeMap<String, i64>,
-    /// Members that were asked.
+    /// Number of members that were queried.
     pub num_nodes: i64,
-    /// What went wrong, or empty.
+    /// The error message; empty on success.
     pub error: String,
 }
 
-/// What all pools answered.
+/// The results of a keyring operation in all pools.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeyringResponses {
     /// One per pool.
     pub responses: Vec<KeyringResponse>,
-    /// About the answer.
+    /// Query metadata.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }

@@ -27,7 +27,7 @@ impl Default for Coordinate {
 }
 
 impl Coordinate {
-    /// Estimated round trip in seconds.
+    /// Returns the estimated round-trip time in seconds.
     pub fn distance_to(&self, other: &Coordinate) -> f64 {
         let square: f64 = self.vec.iter().zip(&other.vec).map(|(a, b)| (a - b) * (a - b)).sum();
         let raw = square.sqrt() + self.height + other.height;
@@ -35,7 +35,7 @@ impl Coordinate {
         if adjusted > 0.0 { adjusted } else { raw }
     }
 
-    /// All parts are finite numbers.
+    /// Returns whether all components are finite.
     pub fn is_valid(&self) -> bool {
         self.vec.iter().chain([&self.error, &self.adjustment, &self.height]).all(|part| part.is_finite())
     }
@@ -62,6 +62,6 @@ pub struct DatacenterMap {
     /// `wan`.
     #[serde(rename = "AreaID")]
     pub area_id: String,
-    /// Its servers.
+    /// The coordinates of the datacenter's servers.
     pub coordinates: Vec<NodeCoordinate>,
 }

@@ -1,4 +1,4 @@
-//! Durations with Go's text form: the one parser and printer of the whole house.
+//! Parsing and formatting of durations in Go's syntax, used throughout Tribune.
 
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
@@ -8,30 +8,31 @@ use std::time::Duration;
 
 /// A signed duration in nanoseconds, as Go's `time.Duration`.
 ///
-/// JSON writes text (`1m30s`) and reads text or a number of nanoseconds; msgpack carries the number.
+/// JSON writes a string (`1m30s`) and reads a string or a number of nanoseconds. msgpack uses the
+/// number.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GoDuration(pub i64);
 
 impl GoDuration {
-    /// No time at all.
+    /// The zero duration.
     pub const ZERO: GoDuration = GoDuration(0);
 
-    /// From whole seconds.
+    /// Creates a duration from whole seconds.
     pub const fn secs(seconds: i64) -> Self {
         GoDuration(seconds * 1_000_000_000)
     }
 
-    /// From whole milliseconds.
+    /// Creates a duration from whole milliseconds.
     pub const fn millis(millis: i64) -> Self {
         GoDuration(millis * 1_000_000)
     }
 
-    /// True for zero.
+    /// Returns whether the duration is zero.
     pub const fn is_zero(&self) -> bool {
         self.0 == 0
     }
 
-    /// As a std duration; negative values become zero.
+    /// Converts to a [`Duration`]. Negative values become zero.
     pub const fn to_std(self) -> Duration {
         Duration::from_nanos(if self.0 < 0 { 0 } else { self.0 as u64 })
     }
@@ -58,7 +59,7 @@ const UNITS: [(&str, u64); 8] = [
 impl FromStr for GoDuration {
     type Err = String;
 
-    /// Parses what Go's `time.ParseDuration` accepts, with its error texts.
+    /// Parses what Go's `time.ParseDuration` accepts, with the same error messages.
     fn from_str(text: &str) -> Result<Self, String> {
         let quoted = || format!("{text:?}");
         let invalid = || format!("time: invalid duration {}", quoted());
@@ -146,7 +147,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// `value / scale` with as many decimals as needed and no more.
+/// Formats `value / scale` without trailing zeros.
 fn decimal(value: u64, scale: u64) -> String {
     let (whole, fraction) = (value / scale, value % scale);
     if fraction == 0 {
@@ -206,7 +207,7 @@ pub mod nanos {
         serializer.serialize_i64(duration.0)
     }
 
-    /// Reads a number or text.
+    /// Reads a number or a duration string.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<GoDuration, D::Error> {
         GoDuration::deserialize(deserializer)
     }

@@ -1,46 +1,46 @@
-//! The error of every server endpoint: a text for people and a kind for programs.
+//! The error type of all server endpoints: a message for users and an [`ErrorKind`] for code.
 //!
-//! Servers send one another the text alone (`spec/rpc.md` 6). [`ErrorKind::of_text`] is the one place that reads it, and only how
-//! it begins: further behind stands what users have written, and that may look like any error. Inside a process the kind goes
-//! along.
+//! Only the message crosses the wire (`spec/rpc.md` 6). [`ErrorKind::from_message`] is the only
+//! place that classifies it, and it matches only the start: the rest may contain user input that
+//! looks like any error. Within a process, the kind travels with the message.
 
 use std::fmt;
 
 /// Result of an endpoint.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What callers decide by.
+/// The machine-readable category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// No leader is known, or the one that was asked does not lead: nothing was applied.
+    /// No leader is known, or the contacted server is not the leader: nothing was applied.
     NoLeader,
-    /// A part of a large write was lost: nothing was applied.
+    /// A chunk of a large write was lost: nothing was applied.
     Resubmit,
-    /// This server has too much to do, another one may not: nothing was applied.
+    /// This server is rate limiting, but another may accept the request: nothing was applied.
     ServerBusy,
-    /// The leader has too much to do, and nobody else can do it: nothing was applied.
+    /// The leader is rate limiting an operation that only it can perform: nothing was applied.
     LeaderBusy,
-    /// The caller asks for too much.
+    /// The caller exceeded a rate limit.
     Overloaded,
-    /// A part of the server does not answer.
+    /// A component of the server is unavailable.
     Unavailable,
-    /// The caller may not do it.
+    /// The caller lacks permission.
     PermissionDenied,
-    /// The caller's secret is that of no token.
+    /// The caller's secret matches no token.
     UnknownToken,
-    /// A token, policy, role, rule or auth method that the request is about does not exist.
+    /// The requested token, policy, role, binding rule or auth method does not exist.
     AclNotFound,
-    /// There is no access control here.
+    /// ACLs are disabled.
     AclDisabled,
     /// No such datacenter.
     UnknownDatacenter,
     /// No server of the datacenter can be reached.
     DatacenterAway,
-    /// What the request is about does not exist.
+    /// The requested object does not exist.
     NotFound,
-    /// Nobody can make sense of the request.
+    /// The request is invalid.
     BadRequest,
-    /// The server does not know the method: it is older, or of another make.
+    /// The server does not know the method: it is an older release or a Consul server.
     UnknownMethod,
     /// The server does not support this kind of config entry, so it has no such entry.
     UnknownEntryKind,
@@ -59,7 +59,7 @@ const LEADER_BUSY: &str = "rate limit exceeded for operation that can only be pe
 
 const SIGNING_BUSY: &str = "Rate limit reached, try again later";
 
-/// Whole texts of other servers.
+/// Messages that are matched exactly.
 const WHOLE: [(&str, ErrorKind); 20] = [
     (NO_LEADER, ErrorKind::NoLeader),
     ("please resubmit call for rechunking", ErrorKind::Resubmit),
@@ -86,7 +86,7 @@ const WHOLE: [(&str, ErrorKind); 20] = [
     (INTENTION_NOT_FOUND, ErrorKind::NotFound),
 ];
 
-/// Beginnings of the texts of other servers.
+/// Messages that are matched by prefix.
 const BEGINNINGS: [(&str, ErrorKind); 12] = [
     (PERMISSION_DENIED, ErrorKind::PermissionDenied),
     ("ACL not found: ", ErrorKind::AclNotFound),
@@ -102,11 +102,11 @@ const BEGINNINGS: [(&str, ErrorKind); 12] = [
     ("rpc error: code = Unavailable ", ErrorKind::Unavailable),
 ];
 
-/// What servers put in front of the refusal of another server, or of the log.
+/// Prefixes that servers add to an error from another server or from Raft.
 const WRAPPINGS: [&str; 4] =
     ["rpc error making call: ", "raft apply failed: ", "apply failed: ", "Prepared Query lookup failed: "];
 
-/// A text without what servers have put in front of it.
+/// Strips the prefixes that servers have added to a message.
 fn unwrapped(mut text: &str) -> &str {
     loop {
         let applied = || text.strip_prefix("Failed to apply ")?.split_once(" request: ").map(|(_, rest)| rest);
@@ -118,7 +118,7 @@ fn unwrapped(mut text: &str) -> &str {
 }
 
 impl ErrorKind {
-    /// The kind of a refusal of which another server has told the text.
+    /// Classifies an error message received from another server.
     pub fn of_text(text: &str) -> Option<ErrorKind> {
         let text = unwrapped(text);
         let whole = WHOLE.iter().find(|(words, _)| text == *words);
@@ -126,133 +126,136 @@ impl ErrorKind {
         found.map(|(_, kind)| *kind)
     }
 
-    /// It proves that nothing was applied, and passes: a server asks again.
+    /// Returns whether a server may retry: the error is transient and proves that nothing was
+    /// applied.
     pub fn passes(self) -> bool {
         matches!(self, ErrorKind::NoLeader | ErrorKind::Resubmit | ErrorKind::LeaderBusy)
     }
 
-    /// It proves that nothing was applied, and holds for the server that was asked: a client agent asks another one.
+    /// Returns whether a client agent may retry on another server: nothing was applied, and the
+    /// error is specific to the server that returned it.
     pub fn passes_elsewhere(self) -> bool {
         matches!(self, ErrorKind::NoLeader | ErrorKind::Resubmit | ErrorKind::ServerBusy)
     }
 
-    /// The caller may not, or is nobody: asking again does not help.
+    /// Returns whether this is an ACL denial, which a retry does not fix.
     pub fn is_denial(self) -> bool {
         matches!(self, ErrorKind::PermissionDenied | ErrorKind::UnknownToken | ErrorKind::AclNotFound)
     }
 }
 
-/// An endpoint's refusal. Crosses the wire as its text alone.
+/// An error returned by an endpoint. Only its message crosses the wire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
-    /// What a user reads.
+    /// The message shown to users.
     pub text: String,
-    /// What callers decide by; none when there is nothing to decide.
+    /// The category, or `None` if callers need not distinguish this error.
     pub kind: Option<ErrorKind>,
     /// HTTP status that the error carries explicitly, if any (`spec/http-api.md` 1.3).
     pub status: Option<u16>,
 }
 
 impl Error {
-    /// An error that nobody decides by (500 over HTTP).
+    /// Creates an error without a kind (500 over HTTP).
     pub fn new(text: impl Into<String>) -> Self {
         Error { text: text.into(), kind: None, status: None }
     }
 
-    /// An error of a kind.
+    /// Creates an error of a kind.
     pub fn of(kind: ErrorKind, text: impl Into<String>) -> Self {
         Error { text: text.into(), kind: Some(kind), status: None }
     }
 
-    /// What another server has told.
+    /// Creates an error from another server's message and classifies it.
     pub fn from_text(text: impl Into<String>) -> Self {
         let text = text.into();
         Error { kind: ErrorKind::of_text(&text), text, status: None }
     }
 
-    /// An error that answers with this HTTP status.
+    /// Creates an error with an explicit HTTP status.
     pub fn with_status(status: u16, text: impl Into<String>) -> Self {
         Error { text: text.into(), kind: None, status: Some(status) }
     }
 
-    /// 400.
+    /// Creates a 400 Bad Request error.
     pub fn bad_request(text: impl Into<String>) -> Self {
         Error { kind: Some(ErrorKind::BadRequest), ..Self::with_status(400, text) }
     }
 
-    /// 404.
+    /// Creates a 404 Not Found error.
     pub fn not_found(text: impl Into<String>) -> Self {
         Error { kind: Some(ErrorKind::NotFound), ..Self::with_status(404, text) }
     }
 
-    /// The same error with words in front.
+    /// Prepends `prefix` to the message.
     pub fn prefixed(mut self, prefix: &str) -> Self {
         self.text.insert_str(0, prefix);
         self
     }
 
-    /// No leader is known; callers retry within the hold time.
+    /// Returns the error for an unknown leader. Callers retry within the hold time.
     pub fn no_leader() -> Self {
         Self::of(ErrorKind::NoLeader, NO_LEADER)
     }
 
-    /// This server has too many requests.
+    /// Returns the error for a server that is rate limiting requests.
     pub fn server_busy() -> Self {
         Self::of(ErrorKind::ServerBusy, SERVER_BUSY)
     }
 
-    /// This server leads and has too many writes.
+    /// Returns the error for a leader that is rate limiting writes.
     pub fn leader_busy() -> Self {
         Self::of(ErrorKind::LeaderBusy, LEADER_BUSY)
     }
 
-    /// More certificates are wanted than may be signed.
+    /// Returns the error for an exceeded certificate signing rate limit.
     pub fn signing_busy() -> Self {
         Self::of(ErrorKind::Overloaded, SIGNING_BUSY)
     }
 
-    /// The caller may not do it; `why` is empty where that is not told.
+    /// Returns a permission error. `reason` is appended unless it is empty.
     pub fn denied(why: &str) -> Self {
         let colon = if why.is_empty() { "" } else { ": " };
         Self::of(ErrorKind::PermissionDenied, format!("{PERMISSION_DENIED}{colon}{why}"))
     }
 
-    /// The caller's secret is that of no token.
+    /// Returns the error for a secret that matches no token.
     pub fn unknown_token() -> Self {
         Self::of(ErrorKind::UnknownToken, ACL_NOT_FOUND)
     }
 
-    /// Something of the access control is not there: `what` is `token does not exist` and the like.
+    /// Returns the error for a missing ACL object. `what` is a message such as `token does not
+    /// exist`.
     pub fn acl_not_found(what: &str) -> Self {
         Self::of(ErrorKind::AclNotFound, format!("{what}: {ACL_NOT_FOUND}"))
     }
 
-    /// There is no access control here.
+    /// Returns the error for an ACL request while ACLs are disabled.
     pub fn acl_disabled() -> Self {
         Self::of(ErrorKind::AclDisabled, ACL_DISABLED)
     }
 
-    /// No such datacenter.
+    /// Returns the error for an unknown datacenter.
     pub fn unknown_datacenter() -> Self {
         Self::of(ErrorKind::UnknownDatacenter, UNKNOWN_DATACENTER)
     }
 
-    /// No server of a datacenter can be reached.
+    /// Returns the error for a datacenter with no reachable server.
     pub fn datacenter_away() -> Self {
         Self::of(ErrorKind::DatacenterAway, DATACENTER_AWAY)
     }
 
-    /// No such prepared query.
+    /// Returns the error for a missing prepared query.
     pub fn query_not_found() -> Self {
         Self::of(ErrorKind::NotFound, QUERY_NOT_FOUND)
     }
 
-    /// No intention is about that.
+    /// Returns the error for a missing intention.
     pub fn intention_not_found() -> Self {
         Self::of(ErrorKind::NotFound, INTENTION_NOT_FOUND)
     }
 
-    /// Whether it is of this kind.
+    /// Returns whether the error is of this kind.
     pub fn is(&self, kind: ErrorKind) -> bool {
         self.kind == Some(kind)
     }
@@ -262,7 +265,7 @@ impl Error {
         self.kind.is_some_and(ErrorKind::is_denial)
     }
 
-    /// The text of who refused, without what others have put in front of it on the way.
+    /// Returns the original message, without the prefixes that forwarding servers added.
     pub fn first_words(&self) -> &str {
         unwrapped(&self.text)
     }
@@ -294,7 +297,8 @@ impl From<std::io::Error> for Error {
     }
 }
 
-/// The system's words for an error as Go prints them: `address already in use`, without number, lower case.
+/// Formats an OS error as Go does: lowercase and without the error number, as in `address already
+/// in use`.
 pub fn os_text(error: &std::io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();

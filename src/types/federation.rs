@@ -1,4 +1,4 @@
-//! Federation states: where the mesh gateways of every datacenter are, as each tells of its own (`spec/semantics.md` 23.5).
+//! Federation states: each datacenter's own report of its mesh gateways (`spec/semantics.md` 23.5).
 
 use super::requests::{reads, replies, writes};
 use super::same::{same_check_but_output, same_node, same_service};
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Metadata of a mesh gateway through which servers are reached; its value is `1`.
+/// Service metadata key that marks a mesh gateway for WAN federation. Its value must be `1`.
 pub const WAN_FEDERATION: &str = "consul-wan-federation";
 
-/// What a datacenter tells of itself.
+/// A datacenter's report of its mesh gateways.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FederationState {
@@ -21,7 +21,7 @@ pub struct FederationState {
     /// All of its mesh gateways.
     #[serde(skip_serializing_if = "is_zero")]
     pub mesh_gateways: Vec<CheckServiceNode>,
-    /// When it has told that.
+    /// When the datacenter last updated the state.
     pub updated_at: Timestamp,
     /// Index of the last change in the primary datacenter.
     pub primary_modify_index: Index,
@@ -32,7 +32,7 @@ pub struct FederationState {
 }
 
 impl FederationState {
-    /// It says the same of the same datacenter.
+    /// Returns whether the state lists the same gateways, ignoring check output.
     pub fn says(&self, gateways: &[CheckServiceNode]) -> bool {
         let same = |(ours, theirs): (&CheckServiceNode, &CheckServiceNode)| {
             same_node(&ours.node, &theirs.node)
@@ -43,7 +43,7 @@ impl FederationState {
         self.mesh_gateways.len() == gateways.len() && self.mesh_gateways.iter().zip(gateways).all(same)
     }
 
-    /// The gateways through which servers are reached and that are not known to be down.
+    /// Iterates over the WAN federation gateways that have no critical check.
     pub fn ways(&self) -> impl Iterator<Item = &CheckServiceNode> {
         self.mesh_gateways.iter().filter(|gateway| {
             exposes_servers(&gateway.service)
@@ -52,16 +52,16 @@ impl FederationState {
     }
 }
 
-/// A gateway passes connections to servers on.
+/// Returns whether a mesh gateway forwards connections to servers.
 pub fn exposes_servers(gateway: &NodeService) -> bool {
     gateway.meta.as_ref().and_then(|meta| meta.get(WAN_FEDERATION)).is_some_and(|value| value == "1")
 }
 
-/// What happens to a state.
+/// The operation of a [`FederationStateRequest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FederationStateOp {
-    /// Nothing was named.
+    /// Unset.
     #[default]
     #[serde(rename = "")]
     Nothing,
@@ -77,25 +77,26 @@ pub enum FederationStateOp {
 pub struct FederationStateRequest {
     /// Target datacenter.
     pub datacenter: String,
-    /// What happens to it.
+    /// The operation.
     pub op: FederationStateOp,
     /// The state; only its datacenter for a delete.
     pub state: Option<FederationState>,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
 writes!(FederationStateRequest);
 
-/// Asks for one state. On the wire the field `Datacenter` is what the question is about, and not where it goes.
+/// Reads one federation state. On the wire, `Datacenter` names the state to read, not the request's
+/// target.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FederationStateQuery {
     /// Target datacenter.
     #[serde(rename = "TargetDatacenter")]
     pub datacenter: String,
-    /// The datacenter whose state is wanted.
+    /// The datacenter whose state is requested.
     #[serde(rename = "Datacenter")]
     pub about: String,
     /// Options.

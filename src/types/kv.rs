@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DirEntry {
-    /// Successful acquisitions so far.
+    /// Number of successful lock acquisitions.
     pub lock_index: u64,
-    /// Key; any text, compared by bytes.
+    /// The key: any string, compared bytewise.
     pub key: String,
-    /// Opaque number of the client.
+    /// Opaque flags set by the client.
     pub flags: u64,
     /// Value.
     pub value: Blob,
-    /// Holder of the lock, or empty.
+    /// The session that holds the lock, or empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub session: String,
     /// Raft index of the insert.
@@ -26,7 +26,7 @@ pub struct DirEntry {
     pub modify_index: Index,
 }
 
-/// What to do with a key; wire names as in `spec/semantics.md` 8.4.
+/// A KV operation, with the wire names of `spec/semantics.md` 8.4.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum KvOp {
@@ -47,7 +47,7 @@ pub enum KvOp {
     DeleteTree,
     /// Transactions only: read.
     Get,
-    /// Transactions only: read, absent is fine.
+    /// Transactions only: read, without failing if the key is missing.
     GetOrEmpty,
     /// Transactions only: read a prefix.
     GetTree,
@@ -69,7 +69,7 @@ pub struct KvRequest {
     pub op: KvOp,
     /// Key, flags, value, session; `modify_index` is the index to compare with.
     pub dir_ent: DirEntry,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }

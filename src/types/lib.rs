@@ -1,8 +1,10 @@
-//! Domain structs with one serde shape: JSON for HTTP (human readable), msgpack for server RPC and snapshots.
+//! Tribune's domain types: catalog rows ([`Node`], [`NodeService`], [`HealthCheck`]), KV entries
+//! ([`DirEntry`]), [`Session`]s, ACLs, RPC requests and replies, and the shared [`Error`].
 //!
-//! Field names are the reference's (`spec/snapshot.md` 3.3, `spec/http-api.md` 2); declaration order is the order of the
-//! JSON. What differs between the two encodings (durations, bytes, times) asks `is_human_readable`. This room knows
-//! nothing of tables, sockets or the agent.
+//! Each struct has one serde definition for both encodings: JSON for HTTP, and [`msgpack`] for RPC
+//! and snapshots. Field names match Consul's (`spec/snapshot.md` 3.3, `spec/http-api.md` 2), and
+//! declaration order is the JSON order. Durations, bytes and times, which differ between the
+//! encodings, check `is_human_readable`. This crate knows nothing of tables, sockets or the agent.
 
 pub mod acl;
 pub mod address_slots;

@@ -1,5 +1,5 @@
-//! Questions about the mesh: its config entries, intentions and discovery chains (`spec/rpc.md` 10). What they are about
-//! lives in a room of its own.
+//! Requests and replies for config entries, intentions and discovery chains (`spec/rpc.md` 10). The
+//! entries themselves are defined in the `mesh` crate.
 
 use super::requests::{read_requests, replies};
 use super::service::MeshGateway;
@@ -11,67 +11,67 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 read_requests! {
-    /// One entry, or all of a kind.
+    /// Reads one config entry, or lists those of a kind.
     ConfigEntryQuery {
         /// The kind; all when empty.
         kind: String,
         /// The name.
         name: String,
     }
-    /// All entries.
+    /// Lists all config entries.
     ConfigEntryListAllRequest {
         /// The kinds that the caller knows; those of Consul 1.8 when empty.
         kinds: Vec<String>,
     }
-    /// What entries say about a proxy or service.
+    /// Resolves the central configuration of a service or proxy.
     ServiceConfigRequest {
         /// The service.
         name: String,
-        /// What its registration says.
+        /// The mesh gateway setting from the registration.
         mesh_gateway: MeshGateway,
-        /// What its registration says.
+        /// The proxy mode from the registration.
         mode: String,
-        /// The services that it uses.
+        /// The service's upstreams.
         upstream_service_names: Vec<PeeredServiceName>,
-        /// The same from older callers.
+        /// The upstreams, as older callers send them.
         #[serde(rename = "UpstreamIDs")]
         upstream_ids: Vec<ServiceId>,
-        /// The same from even older callers.
+        /// The upstreams, as the oldest callers send them.
         upstreams: Vec<String>,
     }
-    /// A discovery chain.
+    /// Compiles a discovery chain.
     DiscoveryChainRequest {
         /// The service.
         name: String,
-        /// Where it is asked from; the own datacenter when empty.
+        /// The datacenter to compile for; the local one if empty.
         evaluate_in_datacenter: String,
-        /// Enterprise.
+        /// Consul Enterprise only.
         evaluate_in_namespace: String,
-        /// Enterprise.
+        /// Consul Enterprise only.
         evaluate_in_partition: String,
-        /// Holds in the place of what entries say.
+        /// Overrides the mesh gateway setting of the config entries.
         override_mesh_gateway: MeshGateway,
-        /// Holds in the place of what entries say.
+        /// Overrides the protocol of the config entries.
         override_protocol: String,
-        /// Holds in the place of what entries say.
+        /// Overrides the connect timeout of the config entries.
         override_connect_timeout: GoDuration,
     }
-    /// One intention, those that match names, or what they come to.
+    /// Gets, matches or checks intentions.
     IntentionQueryRequest {
-        /// The one with this id.
+        /// Gets the intention with this ID.
         #[serde(rename = "IntentionID")]
         intention_id: String,
-        /// Those about these names.
+        /// Lists the intentions that match these names.
         #[serde(rename = "Match")]
         matching: Option<IntentionQueryMatch>,
-        /// What they come to for these names.
+        /// Checks whether a connection between two services is allowed.
         check: Option<IntentionQueryCheck>,
-        /// The one for exactly these names.
+        /// Gets the intention with exactly this source and destination.
         exact: Option<IntentionQueryExact>,
     }
-    /// All intentions.
+    /// Lists all intentions.
     IntentionListRequest {
-        /// Those that an upgrade has yet to convert.
+        /// Lists only legacy intentions that have not been migrated yet.
         legacy: bool,
     }
 }
@@ -86,7 +86,7 @@ pub struct ServiceId {
 }
 
 impl ServiceConfigRequest {
-    /// The services that it uses, however the caller wrote them.
+    /// Returns the upstreams from all three versions of the field.
     pub fn used(&self) -> Vec<PeeredServiceName> {
         let older = self.upstream_ids.iter().map(|service| &service.id).chain(&self.upstreams);
         let older = older.map(|name| PeeredServiceName::local(name));
@@ -94,23 +94,23 @@ impl ServiceConfigRequest {
     }
 }
 
-/// Names whose intentions are wanted.
+/// The names to match intentions against.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionQueryMatch {
-    /// `source` or `destination`: what the names are.
+    /// Which side to match: `source` or `destination`.
     #[serde(rename = "Type")]
     pub side: String,
     /// The names.
     pub entries: Vec<IntentionMatchEntry>,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub with_sameness_groups: bool,
 }
 
 impl IntentionQueryMatch {
-    /// The intentions about names, which are a `source` or a `destination`.
+    /// Builds a match for `names` on one side, `source` or `destination`.
     pub fn about(side: &str, names: impl IntoIterator<Item = String>) -> Self {
-        // servers before version 1.9 ask for the only namespace that there is
+        // Consul servers before 1.9 require the default namespace to be explicit.
         let namespace = || "default".to_owned();
         let entry = |name| IntentionMatchEntry { name, namespace: namespace(), ..IntentionMatchEntry::default() };
         let entries = names.into_iter().map(entry).collect();
@@ -118,61 +118,61 @@ impl IntentionQueryMatch {
     }
 }
 
-/// A name whose intentions are wanted.
+/// One name to match intentions against.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionMatchEntry {
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub partition: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub namespace: String,
     /// The name.
     pub name: String,
 }
 
-/// Whether one service may call another.
+/// A query for whether one service may call another.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionQueryCheck {
-    /// Enterprise.
+    /// Consul Enterprise only.
     #[serde(rename = "SourceNS")]
     pub source_ns: String,
-    /// The caller.
+    /// The source service.
     pub source_name: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     #[serde(rename = "DestinationNS")]
     pub destination_ns: String,
-    /// Who is called.
+    /// The destination service.
     pub destination_name: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub source_partition: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub destination_partition: String,
     /// `consul`.
     pub source_type: String,
 }
 
-/// The intention for exactly these names.
+/// Identifies an intention by its exact source and destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionQueryExact {
-    /// Enterprise.
+    /// Consul Enterprise only.
     #[serde(rename = "SourceNS")]
     pub source_ns: String,
-    /// The caller.
+    /// The source service.
     pub source_name: String,
-    /// The peer that it calls from.
+    /// The peer that the source belongs to.
     pub source_peer: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub source_sameness_group: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     #[serde(rename = "DestinationNS")]
     pub destination_ns: String,
-    /// Who is called.
+    /// The destination service.
     pub destination_name: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub source_partition: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     pub destination_partition: String,
 }
 
@@ -189,40 +189,41 @@ pub struct GatewayService {
     /// Port of the gateway on which the service is reached.
     #[serde(skip_serializing_if = "is_zero")]
     pub port: i64,
-    /// What is spoken there.
+    /// The listener's protocol.
     #[serde(skip_serializing_if = "is_zero")]
     pub protocol: String,
-    /// Names under which it is asked for there.
+    /// Host names under which the gateway serves the service.
     #[serde(skip_serializing_if = "is_zero")]
     pub hosts: Vec<String>,
-    /// Authorities that the service is checked with, a path on the gateway.
+    /// Path on the gateway of the CA certificates that verify the service.
     #[serde(rename = "CAFile", skip_serializing_if = "is_zero")]
     pub ca_file: String,
-    /// Certificate that it is shown, a path on the gateway.
+    /// Path on the gateway of the client certificate presented to the service.
     #[serde(skip_serializing_if = "is_zero")]
     pub cert_file: String,
-    /// Key of that certificate, a path on the gateway.
+    /// Path on the gateway of that certificate's key.
     #[serde(skip_serializing_if = "is_zero")]
     pub key_file: String,
-    /// Name for which it is asked.
+    /// The SNI sent to the service.
     #[serde(rename = "SNI", skip_serializing_if = "is_zero")]
     pub sni: String,
-    /// The gateway names all services, and not this one.
+    /// Whether the link comes from a wildcard.
     #[serde(skip_serializing_if = "is_zero")]
     pub from_wildcard: bool,
-    /// `service` with instances in the catalog, `destination` for one that an entry describes.
+    /// `service` for one with instances in the catalog, `destination` for one defined by a config
+    /// entry.
     #[serde(skip_serializing_if = "is_zero")]
     pub service_kind: String,
     /// Raft index of the insert.
     pub create_index: Index,
     /// Raft index of the last change.
     pub modify_index: Index,
-    /// The host of requests becomes that of the service.
+    /// Whether the `Host` header is rewritten to the service's host.
     #[serde(skip_serializing_if = "is_zero")]
     pub auto_host_rewrite: bool,
 }
 
-/// An instance behind a gateway; only the gateway's part is there for a service without instances.
+/// An instance behind a gateway. For a service without instances, only `gateway_service` is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceInfo {
@@ -236,77 +237,78 @@ pub struct ServiceInfo {
     pub gateway_service: Option<GatewayService>,
 }
 
-/// What intentions come to for two services.
+/// The effective result of intentions for a pair of services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionDecision {
     /// All calls are allowed.
     pub allowed: bool,
-    /// It is decided request by request.
+    /// Whether L7 permissions decide per request.
     pub has_permissions: bool,
-    /// Who has written the intention, when that is another system.
+    /// The external system that created the intention, if any.
     pub external_source: String,
     /// The intention names both services.
     pub has_exact: bool,
-    /// What no intention is about is allowed.
+    /// Whether the default policy allows calls that match no intention.
     pub default_allow: bool,
 }
 
-/// Who calls a service, and whom it calls.
+/// The upstreams and downstreams of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceTopology {
-    /// Instances of those that it calls.
+    /// Instances of the upstream services.
     pub upstreams: Vec<CheckServiceNode>,
-    /// Instances of those that call it.
+    /// Instances of the downstream services.
     pub downstreams: Vec<CheckServiceNode>,
-    /// By name, whether it may call them.
+    /// Intention decisions by upstream name.
     pub upstream_decisions: BTreeMap<String, IntentionDecision>,
-    /// By name, whether they may call it.
+    /// Intention decisions by downstream name.
     pub downstream_decisions: BTreeMap<String, IntentionDecision>,
-    /// By name, why it is thought to call them.
+    /// How each upstream was discovered, by name.
     pub upstream_sources: BTreeMap<String, String>,
-    /// By name, why they are thought to call it.
+    /// How each downstream was discovered, by name.
     pub downstream_sources: BTreeMap<String, String>,
     /// Protocol of the service, for metrics.
     pub metrics_protocol: String,
-    /// All of its proxies reach services that they do not list.
+    /// Whether all of the service's proxies are transparent proxies.
     pub transparent_proxy: bool,
 }
 
-/// Who outside of the cluster may use a service.
+/// An exported service and its consumers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ResolvedExport {
     /// The service.
     pub service: String,
-    /// Who.
+    /// The peers that it is exported to.
     pub consumers: ExportConsumers,
 }
 
-/// Those who may use an exported service.
+/// The consumers of an exported service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExportConsumers {
-    /// Clusters, by the names that they have here.
+    /// Peer names.
     #[serde(skip_serializing_if = "is_zero")]
     pub peers: Vec<String>,
 }
 
-/// Another cluster, as the proxies of this one know it.
+/// The information that local proxies need about a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshPeer {
-    /// Its name here.
+    /// The peer name.
     pub name: String,
-    /// Its trust domain, in small letters.
+    /// The peer's trust domain, in lowercase.
     pub trust_domain: String,
-    /// Its roots, PEM.
+    /// The peer's PEM-encoded CA roots.
     #[serde(rename = "RootPEMs")]
     pub root_pems: Vec<String>,
-    /// Services of this cluster that it may use.
+    /// Local services exported to the peer.
     pub exported: Vec<String>,
-    /// Services of this cluster at which its callers arrive: those, and where their chains lead.
+    /// Local services that the peer's traffic can reach: the exported ones and their discovery
+    /// chain targets.
     pub reached: Vec<String>,
 }
 
@@ -321,9 +323,9 @@ replies! {
         /// The instances.
         dump: Vec<ServiceInfo>,
     }
-    /// Instances, and what is behind gateways.
+    /// Service instances and gateway links.
     IndexedNodesWithGateways {
-        /// Instances of other clusters.
+        /// Instances imported from peers.
         imported_nodes: Vec<CheckServiceNode>,
         /// The instances.
         nodes: Vec<CheckServiceNode>,
@@ -335,22 +337,22 @@ replies! {
         /// The names.
         services: Vec<ServiceName>,
     }
-    /// The neighbours of a service.
+    /// The upstreams and downstreams of a service.
     IndexedServiceTopology {
-        /// The caller may not see all of them.
+        /// Whether ACLs filtered out part of the result.
         #[serde(rename = "FilteredByACLs")]
         filtered_by_acls: bool,
-        /// The neighbours.
+        /// The topology.
         service_topology: Option<ServiceTopology>,
     }
-    /// Services that others may use.
+    /// The exported services.
     ResolvedExports {
         /// The services.
         services: Vec<ResolvedExport>,
     }
-    /// Other clusters by name.
+    /// The peers, sorted by name.
     IndexedMeshPeers {
-        /// The clusters.
+        /// The peers.
         peers: Vec<MeshPeer>,
     }
 }

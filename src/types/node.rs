@@ -13,7 +13,7 @@ pub struct Node {
     /// Node id, a UUID, or empty for nodes registered without one.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Node name; compared without case.
+    /// Node name; case-insensitive.
     pub node: String,
     /// IP or host name.
     pub address: String,
@@ -72,13 +72,13 @@ pub struct RegisterRequest {
     pub skip_node_update: bool,
     /// Region and zone of the node.
     pub locality: Option<Locality>,
-    /// Always empty in a request from outside.
+    /// Always empty in a client's request.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer_name: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// When the leader gave it to the log; in snapshots, since when the check is in its state.
+    /// When the leader proposed the request. In snapshots, when the check got its current status.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub time: Timestamp,
     /// Only in snapshots: the node's CreateIndex.
@@ -108,10 +108,10 @@ pub struct DeregisterRequest {
     /// Peer name; empty for local rows.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer_name: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// When the leader gave it to the log.
+    /// When the leader proposed the request.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub time: Timestamp,
 }

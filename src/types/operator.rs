@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 pub struct AutopilotConfig {
     /// Remove failed servers automatically.
     pub cleanup_dead_servers: bool,
-    /// Longest time since the last leader contact of a healthy server.
+    /// Maximum time since a healthy server's last contact with the leader.
     pub last_contact_threshold: GoDuration,
-    /// Most entries a healthy server may be behind.
+    /// Maximum number of log entries that a healthy server may lag behind.
     pub max_trailing_logs: u64,
     /// Never prune below this many voters.
     pub min_quorum: u64,
-    /// Healthy time before a new server votes.
+    /// How long a new server must be healthy before it becomes a voter.
     pub server_stabilization_time: GoDuration,
     /// Enterprise, stored only.
     pub redundancy_zone_tag: String,
@@ -56,13 +56,13 @@ pub struct RaftServer {
     pub id: String,
     /// Node name, `(unknown)` when not in gossip.
     pub node: String,
-    /// `ip:port` of the server port.
+    /// `ip:port` of the RPC port.
     pub address: String,
-    /// It leads.
+    /// Whether the server is the leader.
     pub leader: bool,
-    /// Raft protocol, text.
+    /// Raft protocol version, as a string.
     pub protocol_version: String,
-    /// It votes.
+    /// Whether the server is a voter.
     pub voter: bool,
     /// Last log index it is known to have.
     pub last_index: Index,
@@ -94,7 +94,7 @@ pub struct ServerHealth {
     pub serf_status: String,
     /// Version.
     pub version: String,
-    /// It leads.
+    /// Whether the server is the leader.
     pub leader: bool,
     /// Time since its last contact with the leader.
     pub last_contact: GoDuration,
@@ -104,7 +104,7 @@ pub struct ServerHealth {
     pub last_index: Index,
     /// Healthy.
     pub healthy: bool,
-    /// It votes.
+    /// Whether the server is a voter.
     pub voter: bool,
     /// RFC 3339 time of the last change of `healthy`.
     #[serde(with = "super::time")]
@@ -117,7 +117,7 @@ pub struct ServerHealth {
 pub struct ClusterHealth {
     /// All servers are healthy.
     pub healthy: bool,
-    /// Voters that may fail.
+    /// Number of voters that can fail without losing quorum.
     pub failure_tolerance: i64,
     /// The servers.
     pub servers: Vec<ServerHealth>,
@@ -145,7 +145,7 @@ pub struct ServiceUsage {
 pub struct UsageReport {
     /// Counts by datacenter.
     pub usage: BTreeMap<String, ServiceUsage>,
-    /// About the answer.
+    /// Query metadata.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }
@@ -153,7 +153,7 @@ pub struct UsageReport {
 /// Gossip statuses by their number on the wire.
 const SERF_STATUSES: [&str; 5] = ["none", "alive", "leaving", "left", "failed"];
 
-/// A gossip status: text in JSON, its number in msgpack.
+/// Serializes a gossip status as a string in JSON and as a number in msgpack.
 mod serf_status {
     use super::SERF_STATUSES;
     use serde::{Deserialize, Deserializer, Serializer};

@@ -1,5 +1,5 @@
-//! The overview of a datacenter: whether its servers are well, what is broken, since when, and what goes down with it. An answer
-//! of ours alone (`docs/ui.md`).
+//! The datacenter overview: server health, failing checks, since when they fail, and the affected
+//! services. Specific to Tribune (`docs/ui.md`).
 
 use super::requests::replies;
 use super::value::is_zero;
@@ -12,14 +12,14 @@ replies! {
         /// The overview.
         overview: Overview,
     }
-    /// Since when checks are in their states.
+    /// When checks last changed status.
     IndexedCheckTimes {
-        /// Checks of which that is known.
+        /// The checks for which the time is known.
         checks: Vec<CheckTime>,
     }
 }
 
-/// Since when a check is in its state.
+/// When a check last changed status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckTime {
@@ -28,85 +28,85 @@ pub struct CheckTime {
     /// Id of the check.
     #[serde(rename = "CheckID")]
     pub check_id: String,
-    /// When it came into it.
+    /// When the check got its current status.
     pub since: Timestamp,
 }
 
-/// What somebody wants to know first, as far as they may see it.
+/// A summary of a datacenter's health, filtered by the caller's ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Overview {
     /// The datacenter.
     pub datacenter: String,
-    /// The servers; null for who may not see them, and until a leader has looked at them.
+    /// The servers' health; null if the caller may not read it, or until a leader has recorded it.
     pub servers: Option<ServerSummary>,
-    /// Nodes by state, without what their services say.
+    /// Node counts by status, ignoring service checks.
     pub nodes: StateCounts,
-    /// What is broken: first what leaves a service without a healthy instance, then other critical things, then warnings; the newest
-    /// first among equals. Who is in maintenance is not broken.
+    /// Failing checks: first those that leave a service without a healthy instance, then other
+    /// critical ones, then warnings; newest first within each group. Maintenance is not a problem.
     pub problems: Vec<Problem>,
-    /// Problems that are not listed any more.
+    /// Number of problems omitted from the list.
     pub more_problems: usize,
-    /// All services, in the order of what is left of them.
+    /// All services, sorted by how many healthy instances remain.
     pub services: Vec<ServiceHealth>,
 }
 
-/// How the servers of a datacenter are.
+/// Health summary of a datacenter's servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServerSummary {
-    /// Servers of the consensus.
+    /// Number of servers in the Raft configuration.
     pub total: usize,
-    /// Those that are up to date.
+    /// Number of healthy servers.
     pub healthy: usize,
-    /// Servers that may still fail before nothing can be written any more.
+    /// Number of servers that can fail without losing quorum.
     pub failure_tolerance: i64,
-    /// Node of the leader.
+    /// Node name of the leader.
     pub leader: String,
-    /// Since when it leads.
+    /// When it became the leader.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub leader_since: Timestamp,
-    /// What cannot work in the mesh and between datacenters as it is set up.
+    /// Misconfigurations of the mesh and of federation.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
     /// Number of voters that autopilot considers the size of the cluster; zero if unknown, and in API responses.
     #[serde(skip_serializing_if = "is_zero")]
     pub voter_target: u64,
-    /// Raft index of the last change; zero where it is shown.
+    /// Raft index of the last change; zero in API responses.
     #[serde(skip_serializing_if = "is_zero")]
     pub modify_index: Index,
 }
 
-/// Something that somebody has set up so that it cannot work.
+/// A misconfiguration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Fault {
     /// What does not work, and why.
     pub text: String,
-    /// What to do.
+    /// How to fix it.
     pub remedy: String,
-    /// Services that it concerns; none if it concerns the datacenter.
+    /// The affected services; empty if it affects the whole datacenter.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
 }
 
-/// Things by state.
+/// Counts by health status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StateCounts {
-    /// All.
+    /// The total count.
     pub total: usize,
-    /// No check says otherwise.
+    /// Number with no failing check.
     pub passing: usize,
-    /// In trouble, and still used.
+    /// Number in the warning state, which still receive traffic.
     pub warning: usize,
-    /// Out of service.
+    /// Number in the critical state.
     pub critical: usize,
-    /// Taken out of service by somebody.
+    /// Number in maintenance mode.
     pub maintenance: usize,
 }
 
-/// A failing check, wherever it fails with the same name, state and service.
+/// A group of failing checks with the same name, status and service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Problem {
@@ -114,23 +114,23 @@ pub struct Problem {
     pub status: String,
     /// Name of the check.
     pub name: String,
-    /// The service that is checked; empty when it is the node.
+    /// The checked service; empty for a node check.
     pub service: String,
-    /// When it began in the first of its places; absent when that is not known.
+    /// When the first of the checks started failing; omitted if unknown.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub since: Timestamp,
-    /// Places where it fails.
+    /// Number of failing checks in the group.
     pub count: usize,
-    /// Some of them, the newest first.
+    /// A sample of the failing checks, newest first.
     pub places: Vec<Place>,
-    /// Services that have instances there, first those of which nothing is left.
+    /// The affected services, starting with those that have no healthy instance left.
     pub affects: Vec<Affected>,
-    /// Such services that are not listed any more.
+    /// Number of affected services omitted from the list.
     #[serde(skip_serializing_if = "is_zero")]
     pub more_affected: usize,
 }
 
-/// Where a check fails.
+/// One failing check of a [`Problem`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Place {
@@ -139,35 +139,35 @@ pub struct Place {
     /// Id of the check.
     #[serde(rename = "CheckID")]
     pub check_id: String,
-    /// Id of the instance; empty when it is the node.
+    /// The instance ID; empty for a node check.
     #[serde(rename = "ServiceID")]
     pub service_id: String,
-    /// The first line of its output that says something, cut.
+    /// The first non-empty line of the check's output, truncated.
     pub output: String,
-    /// Since when; absent when that is not known.
+    /// When the check started failing; omitted if unknown.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub since: Timestamp,
 }
 
-/// What a problem means for a service.
+/// The impact of a problem on a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Affected {
     /// The service.
     pub service: String,
-    /// Its instances that have the problem.
+    /// Number of instances that have the problem.
     pub down: usize,
-    /// All of its instances.
+    /// Total number of instances.
     pub total: usize,
 }
 
-/// A service in the list of all.
+/// A service's entry in the overview.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceHealth {
-    /// Its name.
+    /// The service name.
     pub name: String,
-    /// Its kind; absent for ordinary ones.
+    /// The service kind; omitted for typical services.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub kind: String,
     /// Tags of its instances.
@@ -176,11 +176,11 @@ pub struct ServiceHealth {
     pub nodes: Vec<String>,
     /// `host:port` of its instances.
     pub addresses: Vec<String>,
-    /// Metadata of its instances as `key=value`, without most of the values of keys that differ everywhere.
+    /// Metadata of its instances as `key=value`. Most values of high-cardinality keys are omitted.
     pub meta: Vec<String>,
-    /// Its instances, each by the worst of its own checks and those of its node.
+    /// Instance counts by the worst status of their service and node checks.
     pub instances: StateCounts,
-    /// Since when the worst of them is in its state; absent when that is not known.
+    /// When the worst instance got its status; omitted if unknown.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub since: Timestamp,
     /// Why instances are in maintenance.
@@ -188,12 +188,12 @@ pub struct ServiceHealth {
     pub reasons: Vec<Reason>,
 }
 
-/// Why something is in maintenance.
+/// The reason for a maintenance mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Reason {
     /// The node.
     pub node: String,
-    /// What somebody has written.
+    /// The reason that the operator gave.
     pub text: String,
 }

@@ -1,4 +1,4 @@
-//! What every read request carries and every read answer brings back (`spec/rpc.md` 7).
+//! The options of every read request and the metadata of every read response (`spec/rpc.md` 7).
 
 use super::duration::nanos;
 use super::{GoDuration, Index};
@@ -9,18 +9,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QueryOptions {
-    /// Secret of the caller; empty is anonymous.
+    /// The caller's ACL token; empty means anonymous.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// Block until the index passes this; 0 answers at once.
+    /// Makes this a blocking query that waits until the index exceeds this value; 0 returns
+    /// immediately.
     pub min_query_index: Index,
-    /// Longest wait; 0 takes the server's default.
+    /// Maximum wait time; 0 uses the server's default.
     pub max_query_time: GoDuration,
-    /// Any server may answer.
+    /// Allows any server, not only the leader, to serve the read.
     pub allow_stale: bool,
     /// The leader must confirm its leadership with a quorum first.
     pub require_consistent: bool,
-    /// Oldest acceptable stale answer; 0 accepts any.
+    /// Maximum staleness of the response; 0 accepts any.
     pub max_stale_duration: GoDuration,
     /// Agent cache only.
     pub use_cache: bool,
@@ -32,7 +33,7 @@ pub struct QueryOptions {
     pub stale_if_error: GoDuration,
     /// Boolean expression over the result.
     pub filter: String,
-    /// The answer may be empty when nothing changed.
+    /// Allows an empty response if nothing changed.
     pub allow_not_modified_response: bool,
 }
 
@@ -40,7 +41,7 @@ pub struct QueryOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QuerySource {
-    /// Datacenter of the asking agent.
+    /// Datacenter of the requesting agent.
     pub datacenter: String,
     /// Network segment.
     pub segment: String,
@@ -50,16 +51,17 @@ pub struct QuerySource {
     pub ip: String,
 }
 
-/// What a read answer says about itself.
+/// Metadata of a read response.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QueryMeta {
     /// Index of the result, at least 1 for queries that can block.
     pub index: Index,
-    /// Age of the answering server's knowledge; 0 on the leader. A number in JSON.
+    /// Time since the responding server's last contact with the leader; 0 on the leader. A number
+    /// in JSON.
     #[serde(with = "nanos")]
     pub last_contact: GoDuration,
-    /// The answering server knows a leader.
+    /// Whether the responding server knows a leader.
     pub known_leader: bool,
     /// Filled in by the agent: `leader`, `consistent` or `stale`.
     pub consistency_level: String,

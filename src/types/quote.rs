@@ -1,8 +1,8 @@
-//! How Go writes names: `%q`, which many texts of the reference show them in, and parts of paths.
+//! Go-compatible escaping: `%q`, which many of Consul's messages use, and URL path segments.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 
-/// What a part of a path keeps, as Go's `PathEscape` does; anything else is escaped.
+/// The characters that Go's `PathEscape` escapes in a path segment.
 pub const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -15,7 +15,7 @@ pub const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b':')
     .remove(b'@');
 
-/// A string in Go's `%q`.
+/// Quotes a string like Go's `%q`.
 pub fn go_quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

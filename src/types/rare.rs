@@ -1,20 +1,21 @@
-//! Parts of rows that few rows have.
+//! [`SparseBox`], which saves memory for large fields that most rows leave at their default.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
-/// A large part of a row that is empty in most rows: it takes a pointer there, and is used as if it were there itself.
+/// A box that allocates only for a non-default value. It takes one pointer and dereferences to `T`
+/// either way.
 #[derive(Clone)]
 pub struct Rare<T>(Option<Box<T>>);
 
-/// What a part looks like that is not there.
+/// A type with a shared static default, which an empty [`SparseBox`] dereferences to.
 pub trait Absent: Default + PartialEq + 'static {
-    /// The default value, once for all.
+    /// Returns the shared default value.
     fn absent() -> &'static Self;
 }
 
-/// Says of types that they can be [`Rare`].
+/// Implements [`Absent`] for types, so that they can be stored in a [`SparseBox`].
 macro_rules! absent {
     ($($name:ty),*) => {$(
         impl $crate::rare::Absent for $name {

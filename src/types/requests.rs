@@ -12,43 +12,43 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the blocking engine and forwarding need to know of any request.
+/// The fields that blocking queries and request forwarding need from every request.
 pub trait Request {
-    /// Target datacenter; empty is the own one.
+    /// Returns the target datacenter; empty means the local one.
     fn datacenter(&self) -> &str;
-    /// Secret of the caller.
+    /// Returns the caller's ACL token.
     fn token(&self) -> &str;
-    /// Secret of the caller, to change; none for requests that have no such field.
+    /// Returns the token mutably, or `None` if the request has no such field.
     fn token_mut(&mut self) -> Option<&mut String> {
         None
     }
-    /// Options, for reads.
+    /// Returns the query options of a read, or `None` for a write.
     fn query(&self) -> Option<&QueryOptions> {
         None
     }
-    /// The target datacenter, to fill in; none for requests that have no such field.
+    /// Returns the target datacenter mutably, or `None` if the request has no such field.
     fn datacenter_mut(&mut self) -> Option<&mut String> {
         None
     }
 }
 
-/// A read request: its options can be seen and changed.
+/// A read request, which has [`QueryOptions`].
 pub trait ReadRequest: Request {
-    /// The options.
+    /// Returns the query options.
     fn options(&self) -> &QueryOptions;
-    /// The options, to change.
+    /// Returns the query options mutably.
     fn options_mut(&mut self) -> &mut QueryOptions;
 }
 
-/// A read answer: its metadata can be seen and changed.
+/// A read reply, which has [`QueryMeta`].
 pub trait ReadReply {
-    /// The metadata.
+    /// Returns the query metadata.
     fn meta(&self) -> &QueryMeta;
-    /// The metadata, to fill in.
+    /// Returns the query metadata mutably.
     fn meta_mut(&mut self) -> &mut QueryMeta;
 }
 
-/// Says where a datacenter and the options of a read are in requests with the fields `datacenter` and `query`.
+/// Implements `Request` and `ReadRequest` for types with `datacenter` and `query` fields.
 #[macro_export]
 macro_rules! reads {
     ($($name:ident)*) => {$(
@@ -67,7 +67,7 @@ macro_rules! reads {
 }
 pub use reads;
 
-/// Says where a datacenter and the secret are in requests with the fields `datacenter` and `token`.
+/// Implements `Request` for types with `datacenter` and `token` fields.
 #[macro_export]
 macro_rules! writes {
     ($($name:path),* $(,)?) => {$(
@@ -81,7 +81,7 @@ macro_rules! writes {
 }
 pub use writes;
 
-/// Says where the metadata is in answers with the field `meta`.
+/// Implements `ReadReply` for types with a `meta` field.
 #[macro_export]
 macro_rules! answers {
     ($($name:ident)*) => {$(
@@ -111,7 +111,7 @@ macro_rules! read_requests {
 }
 
 read_requests! {
-    /// About a whole datacenter.
+    /// A read about a whole datacenter.
     DcRequest {
         /// Only nodes with this metadata.
         node_meta_filters: BTreeMap<String, String>,
@@ -120,7 +120,7 @@ read_requests! {
         /// Peer; empty for local rows.
         peer_name: String,
     }
-    /// About a service.
+    /// A read about a service.
     ServiceRequest {
         /// Only nodes with this metadata.
         node_meta_filters: BTreeMap<String, String>,
@@ -128,17 +128,17 @@ read_requests! {
         service_name: String,
         /// Only instances with all these tags.
         service_tags: Vec<String>,
-        /// Old single tag of DNS and older clients.
+        /// Legacy single tag, used by DNS and older clients.
         service_tag: String,
-        /// Old address match of DNS.
+        /// Legacy address filter, used by DNS.
         service_address: String,
-        /// `service_tags` apply.
+        /// Whether to filter by `service_tags`.
         tag_filter: bool,
         /// Mesh-capable endpoints instead.
         connect: bool,
         /// Ingress gateways instead.
         ingress: bool,
-        /// Fold central configuration into proxies.
+        /// Merges central configuration into proxies.
         merge_central_config: bool,
         /// Kind of service, for dumps.
         service_kind: String,
@@ -149,18 +149,18 @@ read_requests! {
         /// Peer; empty for local rows.
         peer_name: String,
     }
-    /// About a node.
+    /// A read about a node.
     NodeRequest {
         /// Node name, or id prefix where the endpoint allows it.
         node: String,
-        /// Fold central configuration into proxies.
+        /// Merges central configuration into proxies.
         merge_central_config: bool,
         /// Where the request comes from.
         source: QuerySource,
         /// Peer; empty for local rows.
         peer_name: String,
     }
-    /// About checks in a state.
+    /// Lists the checks in a state.
     StateRequest {
         /// Only nodes with this metadata.
         node_meta_filters: BTreeMap<String, String>,
@@ -171,56 +171,57 @@ read_requests! {
         /// Peer; empty for local rows.
         peer_name: String,
     }
-    /// About a key or prefix.
+    /// Reads a key or a prefix.
     KeyRequest {
         /// Key or prefix.
         key: String,
     }
-    /// About the key names under a prefix.
+    /// Lists the key names under a prefix.
     KeyListRequest {
         /// Prefix.
         prefix: String,
-        /// Cut names after the first of these.
+        /// Truncates names after the first occurrence of this separator.
         seperator: String,
     }
-    /// About keys under a prefix, without their values. Ours alone.
+    /// Describes the keys under a prefix without their values. Specific to Tribune.
     KeyDescribeRequest {
         /// Prefix.
         prefix: String,
-        /// Names with the same beginning up to the first of these are one.
+        /// Groups keys that are equal up to the first occurrence of this separator.
         separator: String,
-        /// Only those that this session holds, each for itself.
+        /// Lists only the keys that this session holds, without grouping.
         session: String,
     }
-    /// A search among the key names under a prefix. Ours alone.
+    /// Searches the key names under a prefix. Specific to Tribune.
     KeySearchRequest {
         /// Prefix.
         prefix: String,
-        /// What a name must contain.
+        /// Whitespace-separated search terms that a name must contain.
         contains: String,
-        /// Cut names after the first of these.
+        /// Truncates names after the first occurrence of this separator.
         separator: String,
     }
-    /// Since when checks are in their states: those of a node, or else those that decide about the instances of a service. Ours alone.
+    /// Reads when checks last changed status: those of a node, or else those that determine a
+    /// service's health. Specific to Tribune.
     CheckTimesRequest {
         /// The node.
         node: String,
         /// The service.
         service_name: String,
     }
-    /// About a session.
+    /// A read about a session.
     SessionSpecificRequest {
         /// Session id.
         #[serde(rename = "SessionID")]
         session_id: String,
-        /// Its older name, read when the other is empty.
+        /// Legacy name of `session_id`, used if that is empty.
         session: String,
     }
     /// Dump of service instances, all or of one kind.
     ServiceDumpRequest {
         /// Kind.
         service_kind: String,
-        /// `service_kind` applies.
+        /// Whether to filter by `service_kind`.
         use_service_kind: bool,
         /// Peer; empty for local rows.
         peer_name: String,
@@ -229,23 +230,23 @@ read_requests! {
 
 pub(super) use read_requests;
 
-/// Longest text that key names are searched for, bytes.
+/// Maximum length of a key search string, in bytes.
 const SEARCH_BYTES: usize = 256;
-/// Most words of it.
+/// Maximum number of search terms.
 const SEARCH_WORDS: usize = 8;
 
 impl KeySearchRequest {
-    /// The words that a name must contain, in lower case.
+    /// Returns the lowercased terms that a name must contain.
     ///
     /// # Errors
-    /// 400 without a word, and for too long a text or too many words.
+    /// Returns a 400 error if the search string is empty, too long or has too many terms.
     pub fn words(&self) -> Result<Vec<String>> {
         if self.contains.len() > SEARCH_BYTES {
             return Err(Error::bad_request(format!("Invalid contains: longer than {SEARCH_BYTES} bytes")));
         }
         let words: Vec<String> = folded(&self.contains).split_whitespace().map(str::to_owned).collect();
         if words.is_empty() {
-            return Err(Error::bad_request("Invalid contains: it has no letter to look for"));
+            return Err(Error::bad_request("Invalid contains: the search string is empty"));
         }
         if words.len() > SEARCH_WORDS {
             return Err(Error::bad_request(format!("Invalid contains: more than {SEARCH_WORDS} words")));
@@ -255,31 +256,31 @@ impl KeySearchRequest {
 }
 
 impl SessionSpecificRequest {
-    /// The session id, under whichever name it came.
+    /// Returns the session ID from either the current or the legacy field.
     pub fn id(&self) -> &str {
         if self.session_id.is_empty() { &self.session } else { &self.session_id }
     }
 }
 
-/// A key, or a folder of keys, without values.
+/// Describes a key or a directory of keys, without values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct KeyDescription {
-    /// The key, or the beginning that several have.
+    /// The key, or the directory's common prefix.
     pub key: String,
-    /// Keys with this beginning; 0 for a key itself.
+    /// Number of keys in the directory; 0 for a single key.
     pub count: usize,
-    /// Bytes of all values.
+    /// Total size of the values, in bytes.
     pub size: usize,
-    /// Flags of a key itself.
+    /// Flags of a single key.
     pub flags: u64,
-    /// The session that holds it; empty for several.
+    /// The session that holds the key; empty for a directory.
     pub session: String,
-    /// Highest index of a change.
+    /// Highest modify index.
     pub modify_index: Index,
 }
 
-/// Declares answers: some fields, and metadata beside them.
+/// Declares read reply structs: the given fields plus flattened query metadata.
 #[macro_export]
 macro_rules! replies {
     ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty),* $(,)? })*) => {$(
@@ -288,7 +289,7 @@ macro_rules! replies {
         #[serde(rename_all = "PascalCase", default)]
         pub struct $name {
             $($(#[$field_doc])* pub $field: $type,)*
-            /// About the answer.
+            /// Query metadata.
             #[serde(flatten)]
             pub meta: $crate::QueryMeta,
         }
@@ -320,7 +321,7 @@ pub struct NodeServiceList {
     pub services: Option<Vec<Arc<NodeService>>>,
 }
 
-/// A node with everything on it, for the web UI.
+/// A node with its services and checks, for the web UI.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeInfo {
@@ -329,7 +330,7 @@ pub struct NodeInfo {
     pub id: String,
     /// Node name.
     pub node: String,
-    /// The other cluster that it is of, by the name that this has here; empty for a node of this one.
+    /// The peer that the node is imported from; empty for a local node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer_name: String,
     /// Address.
@@ -392,7 +393,7 @@ replies! {
     }
     /// Keys without their values.
     IndexedKeyDescriptions {
-        /// The keys and folders.
+        /// The keys and directories.
         keys: Vec<KeyDescription>,
     }
     /// Sessions.
@@ -405,11 +406,11 @@ replies! {
         /// The coordinates.
         coordinates: Vec<NodeCoordinate>,
     }
-    /// Nodes with everything on them.
+    /// Nodes with their services and checks.
     IndexedNodeDump {
         /// The nodes.
         dump: Vec<NodeInfo>,
-        /// Those of other clusters.
+        /// Nodes imported from peers.
         imported_dump: Vec<NodeInfo>,
     }
 }
@@ -423,7 +424,7 @@ pub struct CoordinateUpdateRequest {
     /// The row.
     #[serde(flatten)]
     pub update: NodeCoordinate,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
@@ -436,10 +437,10 @@ pub struct AutopilotSetRequest {
     pub datacenter: String,
     /// The settings; `modify_index` is the index to compare with.
     pub config: AutopilotConfig,
-    /// Compare first.
+    /// Whether to use check-and-set.
     #[serde(rename = "CAS")]
     pub cas: bool,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
@@ -455,13 +456,13 @@ pub struct RaftRemovePeerRequest {
     /// Node id, or empty.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// Hands the leadership over, to a certain server or to the one that is furthest. Not a method of the reference, which has
-/// this in another protocol.
+/// Transfers Raft leadership to a given server, or to the most up-to-date one. Consul offers this
+/// over gRPC instead of net/rpc.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TransferLeaderRequest {
@@ -470,7 +471,7 @@ pub struct TransferLeaderRequest {
     /// Node id, or empty.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
@@ -505,7 +506,7 @@ impl Request for super::txn::TxnReadRequest {
     }
 }
 
-/// Index of an answer as HTTP shows it: never 0.
+/// Returns an index as the HTTP API reports it: at least 1.
 pub fn shown_index(index: Index) -> Index {
     index.max(1)
 }

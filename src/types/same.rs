@@ -1,18 +1,20 @@
-//! When two rows say the same (`spec/semantics.md` 2.2): nothing is written or pushed then.
+//! Content equality of catalog rows (`spec/semantics.md` 2.2). An equal row is neither written nor
+//! synced by anti-entropy.
 //!
-//! Every function takes its row apart by name, so that a new field does not compile before somebody has decided whether it
-//! counts. Absent and empty lists and maps are equal, or a service without tags would be pushed for ever.
+//! Each function destructures its row, so a new field does not compile until it is either compared
+//! or explicitly ignored. Absent and empty lists and maps are equal; otherwise a service without
+//! tags would be synced forever.
 
 use super::name::is_same;
 use super::{CheckStatus, HealthCheck, Node, NodeService};
 use std::collections::BTreeMap;
 
-/// Equal as maps, absent being empty.
+/// Returns whether two maps are equal, treating an absent map as empty.
 pub fn same_map<V: PartialEq>(a: &Option<BTreeMap<String, V>>, b: &Option<BTreeMap<String, V>>) -> bool {
     a.iter().flatten().eq(b.iter().flatten())
 }
 
-/// Equal nodes.
+/// Returns whether two nodes have the same content.
 pub fn same_node(a: &Node, b: &Node) -> bool {
     let Node {
         id,
@@ -36,7 +38,7 @@ pub fn same_node(a: &Node, b: &Node) -> bool {
         && *locality == b.locality
 }
 
-/// Equal services.
+/// Returns whether two service instances have the same content.
 pub fn same_service(a: &NodeService, b: &NodeService) -> bool {
     let NodeService {
         kind,
@@ -53,7 +55,7 @@ pub fn same_service(a: &NodeService, b: &NodeService) -> bool {
         locality,
         proxy,
         connect,
-        // the agent alone knows
+        // Only the agent knows this field.
         locally_registered_as_sidecar: _,
         peer_name,
         create_index: _,
@@ -76,12 +78,12 @@ pub fn same_service(a: &NodeService, b: &NodeService) -> bool {
         && *peer_name == b.peer_name
 }
 
-/// Equal checks.
+/// Returns whether two checks have the same content.
 pub fn same_check(a: &HealthCheck, b: &HealthCheck) -> bool {
     same_check_but_output(a, b) && a.output == b.output
 }
 
-/// Equal but for the output.
+/// Returns whether two checks have the same content, ignoring their output.
 pub fn same_check_but_output(a: &HealthCheck, b: &HealthCheck) -> bool {
     let HealthCheck {
         node,
@@ -93,7 +95,7 @@ pub fn same_check_but_output(a: &HealthCheck, b: &HealthCheck) -> bool {
         service_id,
         service_name,
         service_tags,
-        // for display; servers of other versions would never store them
+        // Display only; servers of other versions never store these fields.
         kind: _,
         interval: _,
         timeout: _,
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
     use serde_json::{Map, Value, json};
 
-    /// Changes one field after the other and tells for which ones the rows still count as equal.
+    /// Changes each field in turn and returns those that do not affect equality.
     fn ignored<T>(row: &T, same: fn(&T, &T) -> bool) -> Vec<String>
     where
         T: serde::Serialize + for<'de> serde::Deserialize<'de>,

@@ -1,10 +1,10 @@
-//! What is shown in the place of a secret.
+//! Redaction of secrets.
 
-/// What stands in the place of a secret that the reader may not see.
+/// The placeholder for a secret that the reader may not see.
 pub const REDACTED: &str = "<hidden>";
 
-/// What `Debug` shows of a secret: whether there is one. Every field that holds a secret says so with
-/// `#[debug("{}", hidden(field))]`.
+/// Returns the `Debug` placeholder for a secret, which reveals only whether it is set. Every secret
+/// field uses it through `#[debug("{}", hidden(field))]`.
 pub fn hidden<T: Default + PartialEq>(secret: &T) -> &'static str {
     if *secret == T::default() { "<none>" } else { REDACTED }
 }

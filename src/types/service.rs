@@ -7,41 +7,41 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-/// Kind of a service; the empty text is a typical service.
+/// Kind of a service; empty for a typical service.
 pub type ServiceKind = String;
 
-/// Kinds that the reference knows, besides `""`.
+/// The service kinds that Consul defines, besides `""`.
 pub const SERVICE_KINDS: [&str; 5] =
     ["connect-proxy", "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway"];
 
-/// The service that servers register for themselves; it is no part of the mesh.
+/// The service that servers register for themselves. It is not part of the mesh.
 pub const CONSUL_SERVICE: &str = "consul";
 
-/// What follows the name of a service, or its id, in those of its proxies.
+/// Suffix added to a service's name and ID to form those of its sidecar proxy.
 pub const PROXY_SUFFIX: &str = "-sidecar-proxy";
 
 /// Kind of a sidecar or other mesh proxy.
 pub const CONNECT_PROXY: &str = "connect-proxy";
 
-/// Kind of the ways into the mesh with an entry of their name.
+/// Service kind of an ingress gateway.
 pub const INGRESS_GATEWAY: &str = "ingress-gateway";
 
-/// Kind of the ways out of the mesh.
+/// Service kind of a terminating gateway.
 pub const TERMINATING_GATEWAY: &str = "terminating-gateway";
 
-/// Kind of the ways between datacenters.
+/// Service kind of a mesh gateway.
 pub const MESH_GATEWAY: &str = "mesh-gateway";
 
-/// Kind of the ways into the mesh whose routes are entries of their own.
+/// Service kind of an API gateway.
 pub const API_GATEWAY: &str = "api-gateway";
 
 /// All kinds of gateways.
 pub const GATEWAYS: [&str; 4] = [MESH_GATEWAY, TERMINATING_GATEWAY, INGRESS_GATEWAY, API_GATEWAY];
 
-/// Mode of proxies that reach services which they do not list.
+/// The transparent proxy mode, in which upstreams need not be declared.
 pub const TRANSPARENT: &str = "transparent";
 
-/// Mode of mutual TLS of services that callers without a certificate reach too.
+/// The permissive mTLS mode, which also accepts callers without a certificate.
 pub const PERMISSIVE: &str = "permissive";
 
 /// DNS weights of an instance.
@@ -102,7 +102,7 @@ pub struct NodeService {
     pub socket_path: String,
     /// DNS weights; null only when never set.
     pub weights: Option<Weights>,
-    /// Catalog tags win over the agent's.
+    /// Lets tags in the catalog override the agent's during anti-entropy.
     pub enable_tag_override: bool,
     /// Region and zone.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,7 +111,7 @@ pub struct NodeService {
     pub proxy: Rare<ConnectProxyConfig>,
     /// Mesh settings.
     pub connect: ServiceConnect,
-    /// True for a sidecar registered through its parent; the agent alone knows.
+    /// Whether this sidecar was registered through its parent service. Only the agent knows this.
     #[serde(skip)]
     pub locally_registered_as_sidecar: bool,
     /// Peer the instance was imported from.
@@ -128,13 +128,13 @@ absent!(ConnectProxyConfig);
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceConnect {
-    /// The service speaks mesh TLS itself.
+    /// Whether the service is mesh-native and handles mTLS itself.
     #[serde(skip_serializing_if = "is_zero")]
     pub native: bool,
-    /// Nested sidecar definition (kept as given).
+    /// Nested sidecar definition (stored as submitted).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sidecar_service: Option<Box<serde_json::Value>>,
-    /// Metadata for peers (kept as given).
+    /// Metadata for peers (stored as submitted).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_meta: Option<Box<serde_json::Value>>,
 }
@@ -143,13 +143,13 @@ pub struct ServiceConnect {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConnectProxyConfig {
-    /// Envoy extensions (kept as given).
+    /// Envoy extensions (stored as submitted).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub envoy_extensions: Vec<serde_json::Value>,
-    /// Service the proxy stands for.
+    /// Name of the service that the proxy represents.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_service_name: String,
-    /// Instance the proxy stands for.
+    /// ID of the instance that the proxy represents.
     #[serde(rename = "DestinationServiceID", skip_serializing_if = "String::is_empty")]
     pub destination_service_id: String,
     /// Address of the local application.
@@ -166,7 +166,7 @@ pub struct ConnectProxyConfig {
     /// Transparent proxy settings.
     #[serde(skip_serializing_if = "is_zero")]
     pub transparent_proxy: TransparentProxy,
-    /// Access log settings (kept as given).
+    /// Access log settings (stored as submitted).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_logs: Option<Box<serde_json::Value>>,
     /// Opaque settings.
@@ -205,7 +205,7 @@ pub struct MeshGateway {
     pub mode: String,
 }
 
-/// Paths that a proxy exposes without mesh TLS.
+/// Paths that a proxy exposes without mTLS.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Expose {
@@ -233,7 +233,7 @@ pub struct ExposePath {
     /// `http` or `http2`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub protocol: String,
-    /// Made from a check.
+    /// Whether the path was generated from a check.
     #[serde(skip_serializing_if = "is_zero")]
     pub parsed_from_check: bool,
 }
@@ -244,10 +244,10 @@ pub struct ExposePath {
 pub struct Upstream {
     /// `service` or `prepared_query`.
     pub destination_type: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_namespace: String,
-    /// Enterprise.
+    /// Consul Enterprise only.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_partition: String,
     /// Peer of the destination.
@@ -266,7 +266,7 @@ pub struct Upstream {
     /// Local listener socket.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_socket_path: String,
-    /// Mode of the socket, octal text.
+    /// File mode of the socket, as an octal string.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_socket_mode: String,
     /// Opaque settings.
@@ -277,13 +277,13 @@ pub struct Upstream {
     /// Hosts for ingress.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress_hosts: Vec<String>,
-    /// Made from central configuration.
+    /// Whether the upstream comes from central configuration.
     #[serde(skip_serializing_if = "is_zero")]
     pub centrally_configured: bool,
 }
 
 impl Upstream {
-    /// It is a service, and no prepared query.
+    /// Returns whether the destination is a service rather than a prepared query.
     pub fn is_service(&self) -> bool {
         matches!(self.destination_type.as_str(), "" | "service")
     }
@@ -313,7 +313,7 @@ pub struct ServiceNode {
     pub service_id: String,
     /// Service name.
     pub service_name: String,
-    /// Tags, never null in answers.
+    /// Tags; never null in responses.
     pub service_tags: Vec<String>,
     /// Service address.
     pub service_address: String,
@@ -339,9 +339,9 @@ pub struct ServiceNode {
     /// Peer name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer_name: String,
-    /// Of the service instance.
+    /// Create index of the service instance.
     pub create_index: Index,
-    /// Of the service instance.
+    /// Modify index of the service instance.
     pub modify_index: Index,
 }
 
@@ -351,7 +351,7 @@ pub struct ServiceNode {
 pub struct CheckServiceNode {
     /// The node.
     pub node: Arc<Node>,
-    /// The instance. In answers its tags are `[]` and never null.
+    /// The instance. In responses its tags are `[]` rather than null.
     pub service: Arc<NodeService>,
     /// Node-level checks and the instance's own.
     pub checks: Vec<Arc<HealthCheck>>,

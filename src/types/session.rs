@@ -24,14 +24,14 @@ pub struct Session {
     /// Session id, a UUID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Name for humans.
+    /// Human-readable name.
     pub name: String,
     /// Node the session lives on.
     pub node: String,
-    /// Time during which held keys refuse acquisition after the end; a number in JSON.
+    /// How long held keys cannot be acquired after the session is invalidated; a number in JSON.
     #[serde(with = "nanos")]
     pub lock_delay: GoDuration,
-    /// `release`, `delete` or, from outside, anything (validated by the endpoint).
+    /// `release` or `delete`. Clients may send any string; the endpoint validates it.
     pub behavior: String,
     /// Time to live as given.
     #[serde(rename = "TTL")]
@@ -40,7 +40,7 @@ pub struct Session {
     pub node_checks: Option<Vec<String>>,
     /// Service checks that the session depends on.
     pub service_checks: Option<Vec<ServiceCheckRef>>,
-    /// The list of old clients.
+    /// Legacy list of checks, sent by old clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<String>,
     /// Raft index of the insert.
@@ -50,7 +50,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Ids of all checks on the session's node that it depends on.
+    /// Iterates over the IDs of all checks that the session depends on.
     pub fn check_ids(&self) -> impl Iterator<Item = &str> {
         let old = self.checks.iter().map(String::as_str);
         let node = self.node_checks.iter().flatten().map(String::as_str);
@@ -80,10 +80,10 @@ pub struct SessionRequest {
     pub op: SessionOp,
     /// The session; only its id for destroy.
     pub session: Session,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// When the leader gave it to the log.
+    /// When the leader proposed the request.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub time: Timestamp,
 }

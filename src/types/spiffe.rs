@@ -1,18 +1,18 @@
-//! Identities as certificates carry them (`spec/mesh.md` 5).
+//! SPIFFE IDs of mesh certificates (`spec/mesh.md` 5).
 
 use super::PATH_SEGMENT;
 use crate::name::folded;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
 
-/// The name for which the proxies of another cluster ask to reach a service of this trust domain; `peer` is what that cluster is called
-/// here.
+/// Returns the SNI that a peer's proxies use to reach a service of this trust domain. `peer` is the
+/// local name of that peer.
 pub fn peered_sni(service: &str, peer: &str, trust_domain: &str) -> String {
     format!("{service}.{DEFAULT}.{DEFAULT}.{peer}.external.{trust_domain}")
 }
 
-/// The name of a service as it stands in its URI. Letters beyond ASCII are small ones there, so that who compares URIs need only pass over the
-/// case of ASCII.
+/// Encodes a service name for its SPIFFE URI. Names with non-ASCII letters are lowercased, so URIs
+/// can be compared ignoring only ASCII case.
 pub fn service_segment(service: &str) -> String {
     let name = if service.is_ascii() { Cow::Borrowed(service) } else { folded(service) };
     utf8_percent_encode(&name, PATH_SEGMENT).to_string()
@@ -24,7 +24,7 @@ pub const UNKNOWN_DOMAIN: &str = "unknown";
 /// The only namespace and partition.
 const DEFAULT: &str = "default";
 
-/// Whom a certificate is for.
+/// The entity that a certificate identifies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Subject {
     /// A service, by name.
@@ -44,15 +44,16 @@ pub struct SpiffeId {
     pub host: String,
     /// Datacenter.
     pub datacenter: String,
-    /// Whom it is for.
+    /// The identified entity.
     pub subject: Subject,
 }
 
 impl SpiffeId {
-    /// Reads a URI.
+    /// Parses a SPIFFE URI.
     ///
     /// # Errors
-    /// `SPIFFE ID must have 'spiffe' scheme`, `SPIFFE ID is not in the expected format: <uri>`.
+    /// Returns `SPIFFE ID must have 'spiffe' scheme` or `SPIFFE ID is not in the expected format:
+    /// <uri>`.
     pub fn parse(uri: &str) -> Result<SpiffeId, String> {
         let rest = uri.strip_prefix("spiffe://").ok_or("SPIFFE ID must have 'spiffe' scheme")?;
         SpiffeId::read(rest).ok_or_else(|| format!("SPIFFE ID is not in the expected format: {uri}"))
@@ -78,7 +79,7 @@ impl SpiffeId {
         Some(SpiffeId { host: (*host).to_owned(), datacenter: text(datacenter)?, subject })
     }
 
-    /// The URI.
+    /// Formats the ID as a URI.
     pub fn uri(&self) -> String {
         let escaped = |part| utf8_percent_encode(part, PATH_SEGMENT);
         let (host, datacenter) = (&self.host, escaped(&self.datacenter));
@@ -117,7 +118,7 @@ mod tests {
 
     #[test]
     fn one_service_has_one_uri_but_for_the_case_of_ascii() {
-        // the last one has the sign for kelvin
+        // The last pair uses the Kelvin sign.
         for (name, other) in [("\u{c4}b", "\u{e4}B"), ("a b", "A B"), ("work", "wor\u{212a}")] {
             let uris = [name, other].map(|name| id(Subject::Service(name.into())).uri());
             assert!(uris[0].eq_ignore_ascii_case(&uris[1]), "{uris:?}");

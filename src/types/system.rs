@@ -1,10 +1,11 @@
-//! Requests of the servers themselves: system metadata and the reaping of tombstones.
+//! Internal requests of the servers: system metadata and tombstone reaping.
 
 use super::Index;
 use crate::secret::hidden;
 use serde::{Deserialize, Serialize};
 
-/// A row of the `system-metadata` table: facts the servers agree on (`spec/snapshot.md` 3.3).
+/// A row of the `system-metadata` table, which holds cluster-wide internal settings
+/// (`spec/snapshot.md` 3.3).
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SystemMetadataEntry {
@@ -40,7 +41,7 @@ pub struct SystemMetadataRequest {
     pub op: SystemMetadataOp,
     /// The row; only its key for a delete.
     pub entry: SystemMetadataEntry,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
@@ -55,7 +56,7 @@ pub struct TombstoneRequest {
     pub op: String,
     /// Highest index to remove.
     pub reap_index: Index,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }

@@ -1,5 +1,6 @@
-//! Instants: RFC 3339 text in JSON, 15 bytes in msgpack (`spec/rpc.md` 5). [`Timestamp`] is one to reckon with; the functions
-//! are for `#[serde(with)]` on texts that are only shown.
+//! Timestamps: RFC 3339 in JSON, Go's 15-byte binary form in msgpack (`spec/rpc.md` 5).
+//! [`Timestamp`] supports arithmetic. The free functions are for `#[serde(with)]` on strings that
+//! are only displayed.
 
 use super::GoDuration;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -8,19 +9,19 @@ use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// The zero instant, before anything happened.
+/// Go's zero time.
 pub const ZERO: &str = "0001-01-01T00:00:00Z";
 
-/// Seconds from the zero instant to the Unix epoch.
+/// Seconds from the zero time to the Unix epoch.
 const UNIX: i64 = 62_135_596_800;
 
 /// Seconds from the Unix epoch to the end of the year 9999.
 const LAST_UNIX: i64 = 253_402_300_799;
 
-/// Writes an RFC 3339 text; what is none, the empty text too, is the zero instant.
+/// Serializes an RFC 3339 string. The empty string is the zero time.
 ///
 /// # Errors
-/// Those of the serializer.
+/// Returns the serializer's errors.
 pub fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
     let text = if text.is_empty() { ZERO } else { text };
     if serializer.is_human_readable() {
@@ -30,10 +31,10 @@ pub fn serialize<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::E
     serializer.serialize_bytes(&bytes_of(time))
 }
 
-/// Reads what [`serialize`] writes, `nil` as the zero instant.
+/// Deserializes what [`serialize`] writes. `nil` is the zero time.
 ///
 /// # Errors
-/// Bytes that are no instant.
+/// Returns an error if the bytes are not a valid timestamp.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     if deserializer.is_human_readable() {
         return String::deserialize(deserializer);
@@ -41,7 +42,8 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String,
     deserializer.deserialize_bytes(Instant).map(shortest)
 }
 
-/// An instant as it stands between bytes: a version, seconds since the zero instant, nanoseconds, no zone.
+/// Encodes a time in Go's binary form: a version, seconds since the zero time, nanoseconds, and the
+/// UTC marker.
 fn bytes_of(time: DateTime<Utc>) -> [u8; 15] {
     let mut bytes = [0xff; 15];
     bytes[0] = 1;
@@ -56,7 +58,7 @@ impl Visitor<'_> for Instant {
     type Value = DateTime<Utc>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("15 or 16 bytes of an instant")
+        f.write_str("a timestamp of 15 or 16 bytes")
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<DateTime<Utc>, E> {
@@ -71,44 +73,44 @@ impl Visitor<'_> for Instant {
         };
         let (seconds, nanos) = (number(0..8) as i64, number(8..12) as u32);
         let time = seconds.checked_sub(UNIX).and_then(|unix| DateTime::from_timestamp(unix, nanos));
-        time.ok_or_else(|| E::custom("an instant out of range"))
+        time.ok_or_else(|| E::custom("timestamp out of range"))
     }
 }
 
-/// RFC 3339 with as many decimals as there are.
+/// Formats as RFC 3339 without trailing zeros in the fraction.
 fn shortest(time: DateTime<Utc>) -> String {
     let text = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
     let (head, _) = text.split_once('Z').unwrap_or((&text, ""));
     format!("{}Z", head.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// An instant, to the nanosecond. The default is the zero instant.
+/// A UTC timestamp with nanosecond precision. The default is Go's zero time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(DateTime<Utc>);
 
 impl Timestamp {
-    /// This moment by the system's clock.
+    /// Returns the current system time.
     pub fn now() -> Timestamp {
         Timestamp(tribune_env::now().into())
     }
 
-    /// Seconds since 1970; the nearest instant that has four digits of a year when it would lie beyond.
+    /// Creates a timestamp from Unix seconds, clamped to the years 1 to 9999.
     pub fn from_unix(seconds: i64) -> Timestamp {
         let seconds = seconds.clamp(-UNIX, LAST_UNIX);
         Timestamp(DateTime::from_timestamp(seconds, 0).expect("these years are in range"))
     }
 
-    /// Seconds since 1970.
+    /// Returns the Unix time in seconds.
     pub fn unix(&self) -> i64 {
         self.0.timestamp()
     }
 
-    /// The same without fractions of a second.
+    /// Truncates to whole seconds.
     pub fn to_second(self) -> Timestamp {
         Timestamp::from_unix(self.unix())
     }
 
-    /// Bytes that sort as instants do, from the zero instant on.
+    /// Returns bytes that sort chronologically, for times from the zero time on.
     pub fn sort_key(&self) -> [u8; 12] {
         let mut key = [0; 12];
         key[..8].copy_from_slice(&(self.0.timestamp() + UNIX).to_be_bytes());
@@ -116,18 +118,19 @@ impl Timestamp {
         key
     }
 
-    /// Before anything happened.
+    /// Returns whether this is the zero time.
     pub fn is_zero(&self) -> bool {
         *self == Timestamp::default()
     }
 
-    /// The instant that far away; the farthest there is when it would lie beyond.
+    /// Adds a duration, saturating on overflow.
     pub fn plus(&self, duration: GoDuration) -> Timestamp {
         let far = if duration.0 < 0 { DateTime::<Utc>::MIN_UTC } else { DateTime::<Utc>::MAX_UTC };
         Timestamp(self.0.checked_add_signed(chrono::Duration::nanoseconds(duration.0)).unwrap_or(far))
     }
 
-    /// Time from `earlier` to here, negative when it is later; the longest there is when it does not fit.
+    /// Returns the duration from `earlier` to this time, which may be negative. Saturates on
+    /// overflow.
     pub fn since(&self, earlier: Timestamp) -> GoDuration {
         let time = self.0 - earlier.0;
         let most = if time < chrono::Duration::zero() { i64::MIN } else { i64::MAX };
@@ -156,7 +159,7 @@ impl fmt::Debug for Timestamp {
 impl FromStr for Timestamp {
     type Err = String;
 
-    /// Reads RFC 3339; an instant with another zone is the same one in UTC.
+    /// Parses RFC 3339 and converts to UTC.
     fn from_str(text: &str) -> Result<Self, String> {
         let time = DateTime::parse_from_rfc3339(text);
         time.map(|time| Timestamp(time.to_utc())).map_err(|_| format!("parsing time {text:?}: not an RFC 3339 time"))
@@ -178,9 +181,9 @@ impl<'de> Deserialize<'de> for Timestamp {
             return String::deserialize(deserializer)?.parse().map_err(de::Error::custom);
         }
         let time = deserializer.deserialize_bytes(Instant)?;
-        // what can be written as text
+        // Accept only times that RFC 3339 can represent.
         let is_usual = (-UNIX..=LAST_UNIX).contains(&time.timestamp());
-        is_usual.then_some(Timestamp(time)).ok_or_else(|| de::Error::custom("an instant out of range"))
+        is_usual.then_some(Timestamp(time)).ok_or_else(|| de::Error::custom("timestamp out of range"))
     }
 }
 

@@ -12,7 +12,7 @@ pub const MAX_OPS: usize = 128;
 /// Rejects a transaction with more than [`MAX_OPS`] operations.
 ///
 /// # Errors
-/// 413 with Consul's message.
+/// Returns a 413 error with Consul's message.
 pub fn check_op_count(ops: usize) -> crate::Result<()> {
     if ops > MAX_OPS {
         let message = format!("Transaction contains too many operations ({ops} > {MAX_OPS})");
@@ -53,12 +53,13 @@ pub struct TxnOp {
     pub check: Option<TxnCheckOp>,
     /// Session operation: reached by server RPC only, verb `delete`.
     pub session: Option<TxnSessionOp>,
-    /// The refusal of an operation whose verb is none; nothing else is set then.
+    /// The error for an unknown verb. If it is set, no other field is.
     #[serde(skip)]
     pub unknown: Option<String>,
 }
 
-/// Declares the operations as they come over the wire: an unknown verb must not make the whole request unreadable.
+/// Declares the wire forms of operations, with the verb as a string, so that an unknown verb does
+/// not fail the whole request.
 macro_rules! text_ops {
     ($($text:ident => $op:ident { $($field:ident: $ty:ty),* })*) => {$(
         #[derive(Default, Deserialize)]
@@ -69,7 +70,8 @@ macro_rules! text_ops {
         }
 
         impl $text {
-            /// The operation, or its verb when that is none.
+            /// Parses the verb and returns the operation, or the verb as the error if it is
+            /// unknown.
             fn read(self) -> Result<$op, String> {
                 let verb = Deserialize::deserialize(StrDeserializer::<ValueError>::new(&self.verb));
                 match verb {
@@ -111,7 +113,7 @@ impl From<TextOp> for TxnOp {
 }
 
 impl TxnOp {
-    /// The operation; an unknown verb becomes the refusal of it.
+    /// Returns the parsed operation, or records the error for an unknown verb.
     fn known<T>(&mut self, kind: &str, read: Result<T, String>) -> Option<T> {
         read.map_err(|verb| self.unknown = Some(format!("unknown {kind} operation: {verb}"))).ok()
     }
@@ -169,7 +171,7 @@ pub struct TxnSessionOp {
     pub session: super::Session,
 }
 
-/// All operations or none.
+/// An atomic transaction.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TxnRequest {
@@ -177,15 +179,15 @@ pub struct TxnRequest {
     pub datacenter: String,
     /// The operations, in order.
     pub ops: Vec<TxnOp>,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
-    /// When the leader gave it to the log.
+    /// When the leader proposed the request.
     #[serde(skip_serializing_if = "Timestamp::is_zero")]
     pub time: Timestamp,
 }
 
-/// Operations that only read.
+/// A read-only transaction.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TxnReadRequest {
@@ -226,7 +228,7 @@ pub struct TxnError {
     pub what: String,
 }
 
-/// Answer of a transaction: results, or errors and nothing applied.
+/// The response to a transaction: results, or errors if nothing was applied.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TxnResponse {
@@ -236,7 +238,7 @@ pub struct TxnResponse {
     pub errors: Option<Vec<TxnError>>,
 }
 
-/// Answer of a read-only transaction.
+/// The response to a read-only transaction.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TxnReadResponse {
@@ -244,7 +246,7 @@ pub struct TxnReadResponse {
     pub results: Option<Vec<TxnResult>>,
     /// Errors; null after success.
     pub errors: Option<Vec<TxnError>>,
-    /// About the answer.
+    /// Query metadata.
     #[serde(flatten)]
     pub meta: QueryMeta,
 }

@@ -1,5 +1,6 @@
-//! What a catalog row must look like before it may enter the log, in the reference's words (`spec/semantics.md` 5.1,
-//! `spec/http-api.md` 1.17). Pure functions: no state, no permissions.
+//! Validation of catalog rows before they enter the Raft log, with Consul's error messages
+//! (`spec/semantics.md` 5.1, `spec/http-api.md` 1.17). These are pure functions that need no state
+//! and check no permissions.
 
 use super::bounds::{REPEATED_BYTES, REQUEST_BYTES};
 use super::federation::WAN_FEDERATION;
@@ -10,18 +11,19 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Protocols of an exposed path.
 const EXPOSE_PROTOCOLS: [&str; 2] = ["http", "http2"];
 
-/// Most metadata pairs of a node or service.
+/// Maximum number of metadata pairs of a node or service.
 const META_MAX_PAIRS: usize = 64;
-/// Longest metadata key, characters.
+/// Maximum length of a metadata key, in characters.
 const META_KEY_MAX: usize = 128;
-/// Longest metadata value, characters.
+/// Maximum length of a metadata value, in characters.
 const META_VALUE_MAX: usize = 512;
-/// Longest name in a config entry, bytes.
+/// Maximum length of a name in a config entry, in bytes.
 const ENTRY_NAME_MAX: usize = 512;
-/// Keys with this prefix belong to the system.
+/// Prefix of reserved metadata keys.
 const META_RESERVED: &str = "consul-";
 
-/// Several errors in one text, laid out as `spec/http-api.md` 1.3 shows; `None` when there are none.
+/// Joins errors into one message in the format of `spec/http-api.md` 1.3. Returns `None` if there
+/// are none.
 pub fn error_list(errors: &[String]) -> Option<String> {
     if errors.is_empty() {
         return None;
@@ -31,7 +33,7 @@ pub fn error_list(errors: &[String]) -> Option<String> {
     Some(format!("{} {noun} occurred:\n{lines}\n", errors.len()))
 }
 
-/// Refuses what is not a UUID, with the reason that the reference gives.
+/// Validates a UUID. The error messages match Consul's.
 pub fn check_uuid(text: &str) -> Result<(), String> {
     if text.len() != 36 {
         return Err("uuid string is wrong length".into());
@@ -45,10 +47,10 @@ pub fn check_uuid(text: &str) -> Result<(), String> {
     }
 }
 
-/// Name and id of a node.
+/// Validates a node's name and ID.
 ///
 /// # Errors
-/// `Must provide node`, `Bad node ID: ...`.
+/// Returns `Must provide node` or `Bad node ID: ...`.
 pub fn node(name: &str, id: &str) -> Result<()> {
     if name.is_empty() {
         return Err(Error::new("Must provide node"));
@@ -59,10 +61,11 @@ pub fn node(name: &str, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a node whose address and names are longer than its services and checks may repeat.
+/// Limits the size of a node's name, addresses and metadata, which each of its service and check
+/// records repeats.
 ///
 /// # Errors
-/// 400.
+/// Returns a 400 error if they are too large.
 pub fn node_length(name: &str, address: &str, maps: [&StringMap; 2]) -> Result<()> {
     let pairs = maps.into_iter().flatten().flatten().map(|(key, value)| key.len() + value.len());
     if name.len() + address.len() + pairs.sum::<usize>() > REPEATED_BYTES {
@@ -73,15 +76,15 @@ pub fn node_length(name: &str, address: &str, maps: [&StringMap; 2]) -> Result<(
     Ok(())
 }
 
-/// Bytes that each check of a service repeats.
+/// Returns the number of bytes that each check copies from its service.
 pub fn repeated_bytes(service: &NodeService) -> usize {
     service.service.len() + service.id.len() + service.tags.iter().flatten().map(|tag| tag.len() + 1).sum::<usize>()
 }
 
-/// Refuses a service with so many checks that together they repeat more of it than can be stored.
+/// Limits the total size that a service's checks copy from it.
 ///
 /// # Errors
-/// 400.
+/// Returns a 400 error if the copies would be too large.
 pub fn checks_length(service: &NodeService, checks: usize) -> Result<()> {
     if !CheckBudget::default().charge(service, checks) {
         return Err(Error::bad_request(format!("Name and tags of the service are too long for {checks} checks")));
@@ -92,7 +95,7 @@ pub fn checks_length(service: &NodeService, checks: usize) -> Result<()> {
 /// Rejects a registration whose checks would together copy more of the node's name than a request may contain.
 ///
 /// # Errors
-/// 400.
+/// Returns a 400 error if the copies would be too large.
 pub fn node_checks_length(node: &str, checks: usize) -> Result<()> {
     if node.len().saturating_mul(checks) > REQUEST_BYTES {
         return Err(Error::bad_request(format!("Name of the node is too long for {checks} checks")));
@@ -120,12 +123,12 @@ impl CheckBudget {
     }
 }
 
-/// True for the addresses that mean "any".
+/// Returns whether an address is the unspecified (wildcard) address.
 pub fn is_any_address(address: &str) -> bool {
     matches!(address, "0.0.0.0" | "::" | "[::]")
 }
 
-/// Everything about a service instance that its kind demands; one text per violation.
+/// Validates a service instance for its kind and returns one message per violation.
 pub fn service_errors(service: &NodeService) -> Vec<String> {
     let mut errors = Vec::new();
     if let Some(locality) = &service.locality
@@ -162,7 +165,8 @@ pub fn service_errors(service: &NodeService) -> Vec<String> {
     errors
 }
 
-/// Why servers would refuse a sidecar, completed from its service, whenever its agent told them of it.
+/// Returns the errors that the servers would report when anti-entropy syncs this sidecar. Its
+/// defaults must already be filled in from its service.
 pub fn sidecar_errors(sidecar: &NodeService) -> Vec<String> {
     let mut errors = service_errors(sidecar);
     errors.extend(sidecar.meta.as_ref().and_then(|meta| service_meta_error(&sidecar.kind, meta)));
@@ -172,7 +176,7 @@ pub fn sidecar_errors(sidecar: &NodeService) -> Vec<String> {
     errors
 }
 
-/// True when a character of a text cannot be printed, by Go's `unicode.IsPrint`.
+/// Returns whether a string has a character that Go's `unicode.IsPrint` rejects.
 pub fn has_unprintable(text: &str) -> bool {
     text.bytes().any(|byte| byte < b' ' || byte == 0x7f)
         || (!text.is_ascii()
@@ -182,29 +186,29 @@ pub fn has_unprintable(text: &str) -> bool {
             }))
 }
 
-/// What is wrong with a name in a config entry.
+/// Returns the error for an invalid name in a config entry.
 pub fn entry_name_error(name: &str) -> Option<String> {
     if name.len() > ENTRY_NAME_MAX {
         return Some(format!("is longer than {ENTRY_NAME_MAX} bytes"));
     }
-    // bytes that are no text all fall together on U+FFFD
+    // Invalid UTF-8 decodes to U+FFFD, so different names would collide.
     let is_odd = has_unprintable(name) || name.contains(char::REPLACEMENT_CHARACTER);
     is_odd.then(|| format!("has characters that cannot be printed: {name:?}"))
 }
 
-/// A name that a header can have (RFC 9110 5.6.2).
+/// Returns whether a string is a valid HTTP header name (RFC 9110 5.6.2).
 pub fn is_header_name(name: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !name.is_empty() && name.bytes().all(is_part)
 }
 
-/// What can be the name or the address of a machine.
+/// Returns whether a string could be a host name or an IP address.
 pub fn is_host(text: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:%".contains(&byte);
     !text.is_empty() && text.len() < 256 && text.bytes().all(is_part)
 }
 
-/// A host and a port that can be dialed: `host:port`, `[v6]:port`.
+/// Returns whether a string is a dialable `host:port` or `[v6]:port`.
 pub fn is_host_port(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     let host = match host.strip_prefix('[') {
@@ -214,12 +218,12 @@ pub fn is_host_port(text: &str) -> bool {
     host.is_some_and(is_host) && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
-/// A port, or 0 for none.
+/// Returns whether a number is a valid port, or 0 for none.
 fn is_port(port: i64) -> bool {
     (0..=65535).contains(&port)
 }
 
-/// A member of a JSON object, by name without case, as JSON bodies are read.
+/// Looks up a member of a JSON object case-insensitively, as request bodies are decoded.
 fn field<'a>(object: &'a serde_json::Value, name: &str) -> Option<&'a serde_json::Value> {
     object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
@@ -242,7 +246,7 @@ fn proxy_errors(service: &NodeService, errors: &mut Vec<String>) {
     expose_errors(&service.proxy, errors);
 }
 
-/// What is wrong with the upstreams of a proxy, and between them.
+/// Validates a proxy's upstreams, individually and for duplicates.
 pub fn upstream_errors(upstreams: &[Upstream]) -> Vec<String> {
     let mut errors = Vec::new();
     let (mut keys, mut addresses) = (BTreeSet::new(), BTreeSet::new());
@@ -271,7 +275,7 @@ pub fn upstream_errors(upstreams: &[Upstream]) -> Vec<String> {
     errors
 }
 
-/// The first thing wrong with one upstream.
+/// Returns the first error in one upstream.
 fn upstream_error(upstream: &Upstream) -> Option<String> {
     let (port, socket) = (upstream.local_bind_port != 0, !upstream.local_bind_socket_path.is_empty());
     let own = !upstream.centrally_configured;
@@ -366,10 +370,11 @@ fn gateway_errors(service: &NodeService, errors: &mut Vec<String>) {
     }
 }
 
-/// Checks a service instance and fills in what it may leave out: the id, the weights.
+/// Validates a service instance and fills in the default ID and weights.
 ///
 /// # Errors
-/// The list of `spec/http-api.md` 1.17, `Must provide service name ...`, `Invalid service address`.
+/// Returns the error list of `spec/http-api.md` 1.17, `Must provide service name ...` or `Invalid
+/// service address`.
 pub fn service(service: &mut NodeService) -> Result<()> {
     if let Some(list) = error_list(&service_errors(service)) {
         return Err(Error::new(list));
@@ -388,7 +393,7 @@ pub fn service(service: &mut NodeService) -> Result<()> {
     Ok(())
 }
 
-/// What is wrong with DNS weights.
+/// Returns the error for invalid DNS weights.
 pub fn weights_error(weights: &Weights) -> Option<&'static str> {
     if weights.passing < 1 {
         return Some("Passing must be greater than 0");
@@ -402,7 +407,8 @@ pub fn weights_error(weights: &Weights) -> Option<&'static str> {
     None
 }
 
-/// What is wrong with metadata pairs. `extra` names a reserved key that is allowed all the same.
+/// Returns the first error in metadata pairs. `extra` names one reserved key that is allowed
+/// anyway.
 pub fn meta_error(meta: &BTreeMap<String, String>, reserved_allowed: bool, extra: &str) -> Option<String> {
     if meta.len() > META_MAX_PAIRS {
         return Some(format!("Node metadata cannot contain more than {META_MAX_PAIRS} key/value pairs"));
@@ -425,12 +431,12 @@ pub fn meta_error(meta: &BTreeMap<String, String>, reserved_allowed: bool, extra
     })
 }
 
-/// What is wrong with the metadata of a service instance of this kind.
+/// Returns the first error in the metadata of a service instance of this kind.
 pub fn service_meta_error(kind: &str, meta: &BTreeMap<String, String>) -> Option<String> {
     meta_error(meta, false, if kind == MESH_GATEWAY { WAN_FEDERATION } else { "" })
 }
 
-/// Fills in what a check may leave out: its node, its id (from the name), its kind and its status.
+/// Fills in a check's defaults: its node, its ID (from the name), its kind and its status.
 pub fn fill_check(check: &mut HealthCheck, node: &str) {
     if check.node.is_empty() {
         node.clone_into(&mut check.node);
@@ -446,7 +452,7 @@ pub fn fill_check(check: &mut HealthCheck, node: &str) {
     }
 }
 
-/// The kind that a definition amounts to, or nothing.
+/// Returns the kind of check that a definition describes, or `""`.
 fn check_kind(definition: &CheckDefinition) -> &'static str {
     let timed = definition.interval.0 > 0;
     let script = !definition.script_args.is_empty();

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A map of strings that may be absent: `null` in JSON, `nil` in msgpack. Absent and empty are different in answers
-/// (`spec/http-api.md` 2.1), so the distinction is kept.
+/// A map of strings that may be absent: `null` in JSON, `nil` in msgpack. Responses distinguish
+/// absent from empty (`spec/http-api.md` 2.1).
 pub type StringMap = Option<BTreeMap<String, String>>;
 
 /// A byte string: base64 in JSON (`null` when empty), a raw string in msgpack.
@@ -17,7 +17,7 @@ pub type StringMap = Option<BTreeMap<String, String>>;
 pub struct Blob(pub Bytes);
 
 impl Blob {
-    /// True when there are no bytes.
+    /// Returns whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -105,7 +105,7 @@ impl<'de> Deserialize<'de> for Blob {
     }
 }
 
-/// The reference's wording for a bad base64 text.
+/// Formats a base64 decoding error as Consul does.
 pub fn base64_error(error: &base64::DecodeError) -> String {
     use base64::DecodeError::*;
     let at = match error {

@@ -1,4 +1,5 @@
-//! Virtual addresses of mesh services (`spec/semantics.md` 5.6, `spec/snapshot.md` 3.6).
+//! Virtual IPs of mesh services, used by transparent proxies (`spec/semantics.md` 5.6,
+//! `spec/snapshot.md` 3.6).
 
 use super::requests::writes;
 use super::secret::hidden;
@@ -7,18 +8,18 @@ use super::{Index, ServiceAddress};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
-/// Name under which an instance shows the virtual address of its service.
+/// Key of the tagged address that holds a service's virtual IP.
 pub const TAGGED: &str = "consul-virtual";
 
-/// All of them lie behind this one.
+/// Base address of the virtual IP range, 240.0.0.0.
 const FIRST: u32 = 240 << 24;
 
-/// The virtual address that stands at this place, the first one being 1.
+/// Returns the virtual IP at an offset. The first offset is 1.
 pub fn address(offset: u32) -> Ipv4Addr {
     Ipv4Addr::from(FIRST + offset)
 }
 
-/// The same as instances show it.
+/// Returns the virtual IP at an offset as a tagged address.
 pub fn tagged(offset: u32, port: i64) -> ServiceAddress {
     ServiceAddress { address: address(offset).to_string(), port }
 }
@@ -39,39 +40,39 @@ pub struct PeeredServiceName {
     pub service_name: ServiceName,
     /// The peer; empty for this cluster.
     pub peer: String,
-    /// Where versions before 1.13 have the name.
+    /// The name as Consul versions before 1.13 encode it.
     #[serde(skip_serializing)]
     name: String,
 }
 
 impl PeeredServiceName {
-    /// A service of this cluster.
+    /// Names a service of the local cluster.
     pub fn local(name: &str) -> PeeredServiceName {
         PeeredServiceName::of(name, "")
     }
 
-    /// A service of a peer, or of this cluster when that is empty.
+    /// Names a service of a peer, or of the local cluster if `peer` is empty.
     pub fn of(name: &str, peer: &str) -> PeeredServiceName {
         let service_name = ServiceName { name: name.to_owned() };
         PeeredServiceName { service_name, peer: peer.to_owned(), ..PeeredServiceName::default() }
     }
 
-    /// The name, wherever it stands.
+    /// Returns the name from either the current or the legacy field.
     pub fn name(&self) -> &str {
         if self.service_name.name.is_empty() { &self.name } else { &self.service_name.name }
     }
 }
 
-/// The virtual addresses of a service.
+/// The virtual IPs of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceVirtualIp {
     /// The service.
     pub service: PeeredServiceName,
-    /// Place of the one that it was given, as an address.
+    /// Offset of the allocated virtual IP, encoded as an IP address.
     #[serde(rename = "IP")]
     pub ip: Blob,
-    /// Those that users gave it.
+    /// Manually assigned virtual IPs.
     #[serde(rename = "ManualIPs")]
     pub manual_ips: Option<Vec<String>>,
     /// Raft index of the insert.
@@ -81,35 +82,35 @@ pub struct ServiceVirtualIp {
 }
 
 impl ServiceVirtualIp {
-    /// The address that it was given.
+    /// Returns the allocated virtual IP.
     pub fn address(&self) -> Option<Ipv4Addr> {
         place(&self.ip).map(address)
     }
 }
 
-/// A virtual address that nobody has, or the last one that was given out.
+/// A free virtual IP, or the allocation counter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FreeVirtualIp {
-    /// Its place, as an address.
+    /// The offset, encoded as an IP address.
     #[serde(rename = "IP")]
     pub ip: Blob,
-    /// It is the last one that was given out.
+    /// Whether this is the counter, that is, the highest allocated offset.
     pub is_counter: bool,
 }
 
-/// A place as an address: an IPv4 one inside of an IPv6 one.
+/// Encodes an offset as an IPv4-mapped IPv6 address.
 pub fn place_bytes(offset: u32) -> Blob {
     Blob::from(Ipv4Addr::from(offset).to_ipv6_mapped().octets().to_vec())
 }
 
-/// The place of an address of 4 or 16 bytes.
+/// Decodes an offset from an address of 4 or 16 bytes.
 pub fn place(ip: &Blob) -> Option<u32> {
     let last = ip.0.len().checked_sub(4).filter(|_| matches!(ip.0.len(), 4 | 16))?;
     ip.0[last..].try_into().ok().map(u32::from_be_bytes)
 }
 
-/// Gives a service further virtual addresses, such as that of a Kubernetes service.
+/// Assigns manual virtual IPs to a service, such as the cluster IP of a Kubernetes service.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManualVipsRequest {
@@ -117,21 +118,21 @@ pub struct ManualVipsRequest {
     pub datacenter: String,
     /// The service.
     pub service: String,
-    /// All of its addresses; those of other services leave them.
+    /// The complete list of manual IPs. They are unassigned from any other service.
     #[serde(rename = "ManualVIPs")]
     pub manual_vips: Option<Vec<String>>,
-    /// Secret of the caller.
+    /// The caller's ACL token.
     #[debug("{}", hidden(token))]
     pub token: String,
 }
 
-/// What became of a [`ManualVipsRequest`].
+/// The result of a [`ManualVipsRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManualVipsResponse {
-    /// The service has a virtual address, and these too now.
+    /// Whether the service has an allocated virtual IP, and so received the manual ones.
     pub found: bool,
-    /// Services that lost some of them.
+    /// Services from which IPs were unassigned.
     pub unassigned_from: Option<Vec<PeeredServiceName>>,
 }
 

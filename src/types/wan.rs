@@ -1,27 +1,27 @@
-//! The addresses at which other datacenters reach a node or an instance (`translate_wan_addrs`): HTTP and DNS give the same.
+//! WAN address translation (`translate_wan_addrs`), shared by HTTP and DNS.
 
 use super::service::ServiceAddresses;
 use super::{CheckServiceNode, StringMap};
 
-/// The tag of addresses for other datacenters.
+/// Key of the WAN tagged address.
 const WAN: &str = "wan";
 
-/// The address of a node for other datacenters, when it has one of its own.
+/// Returns a node's WAN address, if it has one.
 pub fn node_address(tagged: &StringMap) -> Option<&str> {
     tagged.as_ref()?.get(WAN).map(String::as_str).filter(|address| !address.is_empty())
 }
 
-/// The address of an instance for other datacenters, when it has one of its own.
+/// Returns an instance's WAN address, if it has one.
 pub fn service_address(tagged: &ServiceAddresses) -> Option<&str> {
     tagged.as_ref()?.get(WAN).map(|wan| wan.address.as_str()).filter(|address| !address.is_empty())
 }
 
-/// The port of an instance for other datacenters, when it has one of its own.
+/// Returns an instance's WAN port, if it has one.
 pub fn service_port(tagged: &ServiceAddresses) -> Option<i64> {
     tagged.as_ref()?.get(WAN).map(|wan| wan.port).filter(|port| *port != 0)
 }
 
-/// Host and port at which an instance is reached, from another datacenter or from its own.
+/// Returns an instance's host and port, preferring WAN addresses if `use_wan` is set.
 pub fn instance_place(instance: &CheckServiceNode, is_far: bool) -> (&str, i64) {
     let (service, node) = (&instance.service, &instance.node);
     let far = service_address(&service.tagged_addresses).filter(|_| is_far);

@@ -1,8 +1,8 @@
-//! The policies that are always there (`spec/acl-and-tls.md` 2.1).
+//! The built-in ACL policies (`spec/acl-and-tls.md` 2.1).
 
 use super::{AclPolicy, GLOBAL_MANAGEMENT_ID, GLOBAL_READ_ONLY_ID};
 
-/// Rules of both, with `%` in the place of the level.
+/// Rules template of both policies; `%` is replaced by the access level.
 const RULES: &str = concat!(
     "\nacl = \"%\"",
     "\nagent_prefix \"\" {\n\tpolicy = \"%\"\n}",
@@ -18,20 +18,20 @@ const RULES: &str = concat!(
     "\nsession_prefix \"\" {\n\tpolicy = \"%\"\n}",
 );
 
-/// A policy that is always there.
+/// A built-in ACL policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuiltinPolicy {
-    /// Id.
+    /// The policy's fixed ID.
     pub id: &'static str,
-    /// Name that it is made with.
+    /// The name that it is created with.
     pub name: &'static str,
-    /// For humans.
+    /// Human-readable description.
     pub description: &'static str,
     /// Level that it grants for everything.
     level: &'static str,
 }
 
-/// All of them.
+/// All built-in policies.
 pub const BUILTIN_POLICIES: [BuiltinPolicy; 2] = [
     BuiltinPolicy {
         id: GLOBAL_MANAGEMENT_ID,
@@ -48,17 +48,17 @@ pub const BUILTIN_POLICIES: [BuiltinPolicy; 2] = [
 ];
 
 impl BuiltinPolicy {
-    /// The one with this id.
+    /// Returns the built-in policy with this ID.
     pub fn with_id(id: &str) -> Option<&'static BuiltinPolicy> {
         BUILTIN_POLICIES.iter().find(|policy| policy.id == id)
     }
 
-    /// Its rules.
+    /// Returns the policy's rules.
     pub fn rules(&self) -> String {
         RULES.replace('%', self.level)
     }
 
-    /// The policy as it is first stored.
+    /// Returns the policy as it is first stored.
     pub fn policy(&self) -> AclPolicy {
         let mut policy = AclPolicy {
             id: self.id.into(),

@@ -1,11 +1,11 @@
-//! Hashes of the content, by which replication tells what has changed (`spec/acl-and-tls.md` 1.5).
+//! Content hashes that ACL replication uses to detect changes (`spec/acl-and-tls.md` 1.5).
 
 use super::{AclPolicy, AclRole, AclToken, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use crate::Blob;
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest};
 
-/// BLAKE2b-256 over texts one behind the other.
+/// BLAKE2b-256 over concatenated strings.
 struct Hash(Blake2b<U32>);
 
 impl Hash {
@@ -40,7 +40,7 @@ impl Hash {
 }
 
 impl AclPolicy {
-    /// Sets the hash to that of the content.
+    /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
         let mut hash = Hash::of([self.name.as_str(), &self.description, &self.rules]);
         hash.texts(self.datacenters.iter().map(String::as_str));
@@ -49,7 +49,7 @@ impl AclPolicy {
 }
 
 impl AclRole {
-    /// Sets the hash to that of the content.
+    /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
         let mut hash = Hash::of([self.name.as_str(), &self.description]);
         hash.texts(self.policies.iter().map(|link| link.id.as_str()));
@@ -59,7 +59,7 @@ impl AclRole {
 }
 
 impl AclToken {
-    /// Sets the hash to that of the content.
+    /// Recomputes the content hash.
     pub fn set_hash(&mut self) {
         let mut hash = Hash::of([self.description.as_str(), if self.local { "local" } else { "global" }]);
         hash.texts(self.policies.iter().chain(&self.roles).map(|link| link.id.as_str()));

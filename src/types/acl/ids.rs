@@ -1,6 +1,6 @@
-//! Ids and names that have a meaning of their own (`spec/acl-and-tls.md` 1.6, 2.1), and what names may look like.
+//! Well-known ACL IDs and names (`spec/acl-and-tls.md` 1.6, 2.1), and name validation.
 
-/// Prefix of ids that nobody may choose.
+/// Prefix of reserved IDs, which clients cannot choose.
 pub const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
 /// Policy `global-management`.
 pub const GLOBAL_MANAGEMENT_ID: &str = "00000000-0000-0000-0000-000000000001";
@@ -8,35 +8,36 @@ pub const GLOBAL_MANAGEMENT_ID: &str = "00000000-0000-0000-0000-000000000001";
 pub const GLOBAL_READ_ONLY_ID: &str = "00000000-0000-0000-0000-000000000002";
 /// Accessor of the anonymous token.
 pub const ANONYMOUS_ACCESSOR: &str = "00000000-0000-0000-0000-000000000002";
-/// Secret of the anonymous token: what a request without a token stands for.
+/// Secret of the anonymous token, used for requests without a token.
 pub const ANONYMOUS_SECRET: &str = "anonymous";
-/// Key of the system metadata under which the secret of the servers themselves lies; also its accessor.
+/// System metadata key of the server management token's secret; also that token's accessor.
 pub const SERVER_MANAGEMENT: &str = "server-management-token";
 /// Description of the anonymous token.
 pub const ANONYMOUS_DESCRIPTION: &str = "Anonymous Token";
 
-/// An id that nobody may choose.
+/// Returns whether an ID is reserved.
 pub fn is_reserved_id(id: &str) -> bool {
     id.starts_with(RESERVED_ID_PREFIX)
 }
 
-/// Letters, digits, `-` and `_`, between 1 and `most` of them.
+/// Returns whether a name consists of 1 to `max_len` letters, digits, `-` and `_`.
 fn is_plain_name(name: &str, most: usize) -> bool {
     (1..=most).contains(&name.len())
         && name.bytes().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'_'))
 }
 
-/// Name of a role.
+/// Returns whether a role name is valid.
 pub fn is_role_name(name: &str) -> bool {
     is_plain_name(name, 256)
 }
 
-/// Name of an auth method.
+/// Returns whether an auth method name is valid.
 pub fn is_auth_method_name(name: &str) -> bool {
     is_plain_name(name, 128)
 }
 
-/// Name of a service or node in an identity: lower case, letters or digits at both ends.
+/// Returns whether a service or node identity name is valid: lowercase, and alphanumeric at both
+/// ends.
 pub fn is_identity_name(name: &str) -> bool {
     let end = |letter: Option<&u8>| letter.is_some_and(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit());
     is_plain_name(name, 256)
@@ -45,7 +46,7 @@ pub fn is_identity_name(name: &str) -> bool {
         && end(name.as_bytes().last())
 }
 
-/// What is wrong with the name of a policy, if anything.
+/// Returns the error message for an invalid policy name, or `None` if it is valid.
 pub fn policy_name_error(name: &str) -> Option<&'static str> {
     if !(1..=128).contains(&name.len()) {
         return Some("invalid Name. Length must be greater than 0 and less than 128");

@@ -1,4 +1,4 @@
-//! Access control: tokens, policies, roles, auth methods, binding rules (`spec/acl-and-tls.md` 1).
+//! ACL types: tokens, policies, roles, auth methods and binding rules (`spec/acl-and-tls.md` 1).
 
 mod builtin;
 mod hash;
@@ -16,7 +16,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-/// A link to a policy or a role. It is stored by id; the name is that of the moment of reading.
+/// A link to a policy or a role. It is stored by ID; reads fill in the current name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclLink {
@@ -27,24 +27,24 @@ pub struct AclLink {
     pub name: String,
 }
 
-/// The permissions that a service needs.
+/// A service identity, which grants the permissions that a service needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceIdentity {
     /// Service name.
     pub service_name: String,
-    /// Where it holds; empty is everywhere.
+    /// Datacenters in which it is valid; empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub datacenters: Vec<String>,
 }
 
-/// The permissions that a node needs.
+/// A node identity, which grants the permissions that a node needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeIdentity {
     /// Node name.
     pub node_name: String,
-    /// Where it holds.
+    /// The datacenter in which it is valid.
     pub datacenter: String,
 }
 
@@ -60,7 +60,7 @@ pub struct TemplatedPolicy {
     /// Values of the variables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template_variables: Option<TemplateVariables>,
-    /// Where it holds; empty is everywhere.
+    /// Datacenters in which it is valid; empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub datacenters: Vec<String>,
 }
@@ -86,7 +86,7 @@ impl Serialize for TemplateVariables {
     }
 }
 
-/// What a caller shows, and what it stands for.
+/// An ACL token: a secret and the permissions that it grants.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclToken {
@@ -97,7 +97,7 @@ pub struct AclToken {
     #[serde(rename = "SecretID")]
     #[debug("{}", hidden(secret_id))]
     pub secret_id: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
@@ -105,27 +105,27 @@ pub struct AclToken {
     /// Roles.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub roles: Vec<AclLink>,
-    /// Services it may be.
+    /// Service identities.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub service_identities: Vec<ServiceIdentity>,
-    /// Nodes it may be.
+    /// Node identities.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub node_identities: Vec<NodeIdentity>,
-    /// Templates with values.
+    /// Templated policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub templated_policies: Vec<TemplatedPolicy>,
-    /// Known in this datacenter only.
+    /// Whether the token is local to this datacenter.
     pub local: bool,
-    /// The auth method whose login made it.
+    /// The auth method that created the token at login.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
-    /// When it ends.
+    /// When the token expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<Timestamp>,
-    /// In requests only: ends that long after its making.
+    /// In requests only: the token's lifetime from its creation.
     #[serde(rename = "ExpirationTTL", skip_serializing_if = "is_zero")]
     pub expiration_ttl: GoDuration,
-    /// When it was made.
+    /// When the token was created.
     pub create_time: Timestamp,
     /// Hash of the content.
     pub hash: Blob,
@@ -136,12 +136,12 @@ pub struct AclToken {
 }
 
 impl AclToken {
-    /// Its time is over.
+    /// Returns whether the token has expired at `now`.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expiration_time.is_some_and(|end| !end.is_zero() && end < now)
     }
 
-    /// It grants something, be it little.
+    /// Returns whether the token has any policy, role or identity.
     pub fn has_privileges(&self) -> bool {
         !(self.policies.is_empty()
             && self.roles.is_empty()
@@ -162,7 +162,7 @@ pub struct AclTokenListStub {
     #[serde(rename = "SecretID")]
     #[debug("{}", hidden(secret_id))]
     pub secret_id: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
@@ -170,24 +170,24 @@ pub struct AclTokenListStub {
     /// Roles.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub roles: Vec<AclLink>,
-    /// Services it may be.
+    /// Service identities.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub service_identities: Vec<ServiceIdentity>,
-    /// Nodes it may be.
+    /// Node identities.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub node_identities: Vec<NodeIdentity>,
-    /// Templates with values.
+    /// Templated policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub templated_policies: Vec<TemplatedPolicy>,
-    /// Known in this datacenter only.
+    /// Whether the token is local to this datacenter.
     pub local: bool,
-    /// The auth method whose login made it.
+    /// The auth method that created the token at login.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_method: String,
-    /// When it ends.
+    /// When the token expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration_time: Option<Timestamp>,
-    /// When it was made.
+    /// When the token was created.
     pub create_time: Timestamp,
     /// Hash of the content.
     pub hash: Blob,
@@ -224,16 +224,16 @@ impl From<&AclToken> for AclTokenListStub {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclPolicy {
-    /// Id, a UUID made by the server.
+    /// A UUID generated by the server.
     #[serde(rename = "ID")]
     pub id: String,
     /// Name, unique.
     pub name: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// The rules, HCL or JSON.
     pub rules: String,
-    /// Where it holds; empty is everywhere.
+    /// Datacenters in which it is valid; empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub datacenters: Vec<String>,
     /// Hash of the content.
@@ -253,9 +253,9 @@ pub struct AclPolicyListStub {
     pub id: String,
     /// Name.
     pub name: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
-    /// Where it holds; null is everywhere.
+    /// Datacenters in which it is valid; null means all.
     pub datacenters: Option<Vec<String>>,
     /// Hash of the content.
     pub hash: Blob,
@@ -283,23 +283,23 @@ impl From<&AclPolicy> for AclPolicyListStub {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclRole {
-    /// Id, a UUID made by the server.
+    /// A UUID generated by the server.
     #[serde(rename = "ID")]
     pub id: String,
     /// Name, unique.
     pub name: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// Policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub policies: Vec<AclLink>,
-    /// Services it may be.
+    /// Service identities.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub service_identities: Vec<ServiceIdentity>,
-    /// Nodes it may be.
+    /// Node identities.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub node_identities: Vec<NodeIdentity>,
-    /// Templates with values.
+    /// Templated policies.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_default")]
     pub templated_policies: Vec<TemplatedPolicy>,
     /// Hash of the content.
@@ -310,14 +310,14 @@ pub struct AclRole {
     pub modify_index: Index,
 }
 
-/// Free settings of an auth method, as they were given.
+/// The free-form configuration of an auth method, stored as submitted.
 pub type AuthMethodConfig = Option<BTreeMap<String, serde_json::Value>>;
 
-/// A way to get a token for the credential of another system (`spec/acl-and-tls.md` 10).
+/// An auth method, which exchanges an external credential for a token (`spec/acl-and-tls.md` 10).
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AuthMethod {
-    /// Longest life of its tokens; none when zero. It comes first in JSON.
+    /// Maximum lifetime of its tokens; zero means unlimited. It is the first field in JSON.
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "is_zero")]
     pub max_token_ttl: GoDuration,
     /// Name, unique.
@@ -325,16 +325,16 @@ pub struct AuthMethod {
     /// `aws-iam`, `jwt` or `kubernetes`.
     #[serde(rename = "Type")]
     pub kind: String,
-    /// Name for humans.
+    /// Human-readable name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub display_name: String,
-    /// For humans.
+    /// Human-readable description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// `local`, `global`, or empty for `local`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub token_locality: String,
-    /// Settings of its type.
+    /// Type-specific configuration.
     #[debug("{}", hidden(config))]
     pub config: AuthMethodConfig,
     /// Raft index of the insert.
@@ -347,7 +347,7 @@ pub struct AuthMethod {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AuthMethodListStub {
-    /// Longest life of its tokens; none when zero.
+    /// Maximum lifetime of its tokens; zero means unlimited.
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "is_zero")]
     pub max_token_ttl: GoDuration,
     /// Name.
@@ -355,10 +355,10 @@ pub struct AuthMethodListStub {
     /// `aws-iam`, `jwt` or `kubernetes`.
     #[serde(rename = "Type")]
     pub kind: String,
-    /// Name for humans.
+    /// Human-readable name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub display_name: String,
-    /// For humans.
+    /// Human-readable description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// `local`, `global`, or empty for `local`.
@@ -385,24 +385,24 @@ impl From<&AuthMethod> for AuthMethodListStub {
     }
 }
 
-/// What a login through an auth method gets.
+/// A binding rule, which determines the permissions of a login through an auth method.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BindingRule {
-    /// Id, a UUID made by the server.
+    /// A UUID generated by the server.
     #[serde(rename = "ID")]
     pub id: String,
-    /// For humans.
+    /// Human-readable description.
     pub description: String,
     /// The auth method.
     pub auth_method: String,
-    /// Which logins it is for: a boolean expression; empty is for all.
+    /// Boolean expression that selects logins; empty matches all.
     pub selector: String,
     /// `service`, `node`, `role`, `policy` or `templated-policy`.
     pub bind_type: String,
-    /// Name of what is bound, with places to fill in.
+    /// Name of the bound object; may contain `${...}` placeholders.
     pub bind_name: String,
-    /// Values of a template's variables, with places to fill in.
+    /// Values of a template's variables; may contain `${...}` placeholders.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_vars: Option<TemplateVariables>,
     /// Raft index of the insert.
@@ -411,29 +411,29 @@ pub struct BindingRule {
     pub modify_index: Index,
 }
 
-/// How replication from the primary datacenter goes (`spec/acl-and-tls.md` 11).
+/// Status of ACL replication from the primary datacenter (`spec/acl-and-tls.md` 11).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclReplicationStatus {
-    /// This datacenter replicates.
+    /// Whether replication is enabled in this datacenter.
     pub enabled: bool,
-    /// It does so at this moment.
+    /// Whether replication is currently running.
     pub running: bool,
-    /// Where from.
+    /// The datacenter being replicated.
     pub source_datacenter: String,
     /// `policies`, `tokens` or empty.
     pub replication_type: String,
-    /// Index of the policies that are here.
+    /// Index up to which policies have been replicated.
     pub replicated_index: Index,
-    /// Index of the roles that are here.
+    /// Index up to which roles have been replicated.
     pub replicated_role_index: Index,
-    /// Index of the tokens that are here.
+    /// Index up to which tokens have been replicated.
     pub replicated_token_index: Index,
     /// When a round last succeeded.
     pub last_success: Timestamp,
     /// When a round last failed.
     pub last_error: Timestamp,
-    /// Why.
+    /// The error of the last failed round.
     pub last_error_message: String,
 }
 

@@ -1,4 +1,5 @@
-//! Requests and replies of `ACL.*`, and what the log carries (`spec/rpc.md` 10).
+//! Requests and replies of the `ACL.*` RPCs, and the ACL entries of the Raft log (`spec/rpc.md`
+//! 10).
 
 use super::{
     AclPolicy, AclPolicyListStub, AclRole, AclToken, AclTokenListStub, AuthMethod, AuthMethodListStub, BindingRule,
@@ -10,123 +11,123 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 read_requests! {
-    /// Makes the first token.
+    /// Creates the bootstrap token.
     AclBootstrapRequest {
-        /// Secret that it gets; empty lets the server choose.
+        /// The token's secret; if empty, the server generates one.
         #[debug("{}", hidden(bootstrap_secret))]
         bootstrap_secret: String,
     }
-    /// About one token.
+    /// Reads one token.
     AclTokenGetRequest {
-        /// Its accessor or its secret.
+        /// The token's accessor ID or secret ID.
         #[serde(rename = "TokenID")]
         #[debug("{}", hidden(token_id))]
         token_id: String,
-        /// `accessor`; anything else says that it is the secret.
+        /// `accessor` if `token_id` is an accessor ID; any other value means a secret ID.
         #[serde(rename = "TokenIDType")]
         token_id_type: String,
-        /// With all policies and roles in full.
+        /// Whether to include the full policies and roles.
         expanded: bool,
     }
-    /// Tokens.
+    /// Lists tokens.
     AclTokenListRequest {
-        /// Local ones.
+        /// Whether to include local tokens.
         include_local: bool,
-        /// Global ones.
+        /// Whether to include global tokens.
         include_global: bool,
-        /// Only those with this policy, by id.
+        /// Filters by linked policy ID.
         policy: String,
-        /// Only those with this role, by id.
+        /// Filters by linked role ID.
         role: String,
-        /// Only those of this auth method.
+        /// Filters by auth method.
         auth_method: String,
-        /// Only those with an identity of this service.
+        /// Filters by service identity.
         service_name: String,
     }
-    /// Several tokens.
+    /// Reads several tokens.
     AclTokenBatchGetRequest {
-        /// Their accessors.
+        /// The accessor IDs.
         #[serde(rename = "AccessorIDs")]
         accessor_ids: Vec<String>,
     }
-    /// About one policy.
+    /// Reads one policy.
     AclPolicyGetRequest {
-        /// Its id.
+        /// The policy ID.
         #[serde(rename = "PolicyID")]
         policy_id: String,
-        /// Its name, when the id is empty.
+        /// The policy name, used if the ID is empty.
         policy_name: String,
     }
-    /// All policies.
+    /// Lists all policies.
     AclPolicyListRequest {}
-    /// Several policies.
+    /// Reads several policies.
     AclPolicyBatchGetRequest {
-        /// Their ids.
+        /// The policy IDs.
         #[serde(rename = "PolicyIDs")]
         policy_ids: Vec<String>,
     }
-    /// About one role.
+    /// Reads one role.
     AclRoleGetRequest {
-        /// Its id.
+        /// The role ID.
         #[serde(rename = "RoleID")]
         role_id: String,
-        /// Its name, when the id is empty.
+        /// The role name, used if the ID is empty.
         role_name: String,
     }
-    /// Roles.
+    /// Lists roles.
     AclRoleListRequest {
-        /// Only those with this policy, by id.
+        /// Filters by linked policy ID.
         policy: String,
     }
-    /// Several roles.
+    /// Reads several roles.
     AclRoleBatchGetRequest {
-        /// Their ids.
+        /// The role IDs.
         #[serde(rename = "RoleIDs")]
         role_ids: Vec<String>,
     }
-    /// About one binding rule.
+    /// Reads one binding rule.
     AclBindingRuleGetRequest {
-        /// Its id.
+        /// The binding rule ID.
         #[serde(rename = "BindingRuleID")]
         binding_rule_id: String,
     }
-    /// Binding rules.
+    /// Lists binding rules.
     AclBindingRuleListRequest {
-        /// Only those of this auth method.
+        /// Filters by auth method.
         auth_method: String,
     }
-    /// About one auth method.
+    /// Reads one auth method.
     AclAuthMethodGetRequest {
-        /// Its name.
+        /// The auth method's name.
         auth_method_name: String,
     }
-    /// All auth methods.
+    /// Lists all auth methods.
     AclAuthMethodListRequest {}
-    /// May the caller do these things?
+    /// Checks a list of permissions for the caller's token.
     AclAuthorizationsRequest {
-        /// The things.
+        /// The permissions to check.
         requests: Vec<AclAuthorizationRequest>,
     }
 }
 
-/// One thing that a caller may or may not do.
+/// One permission to check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclAuthorizationRequest {
-    /// Kind of thing, such as `key`.
+    /// The resource type, such as `key`.
     pub resource: String,
-    /// Name of the thing.
+    /// The resource name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub segment: String,
     /// `read`, `write`, or for keys also `list` and `write-prefix`.
     pub access: String,
 }
 
-/// The decision about one thing.
+/// The result of one permission check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclAuthorizationResponse {
-    /// The thing.
+    /// The permission that was checked.
     #[serde(flatten)]
     pub request: AclAuthorizationRequest,
     /// Whether it is allowed.
@@ -142,7 +143,7 @@ macro_rules! write_requests {
             /// Target datacenter.
             pub datacenter: String,
             $($(#[$fdoc])* pub $field: $ty,)*
-            /// Secret of the caller.
+            /// The caller's ACL token.
             #[debug("{}", hidden(token))]
             pub token: String,
         }
@@ -151,17 +152,17 @@ macro_rules! write_requests {
 }
 
 write_requests! {
-    /// Stores a token, or copies one.
+    /// Creates, updates or clones a token.
     AclTokenSetRequest {
         /// The token.
         #[serde(rename = "ACLToken")]
         acl_token: AclToken,
-        /// It is a new one, whatever its ids are.
+        /// Whether this creates a token, even if its IDs are set.
         create: bool,
     }
     /// Removes a token.
     AclTokenDeleteRequest {
-        /// Its accessor.
+        /// The accessor ID.
         #[serde(rename = "TokenID")]
         token_id: String,
     }
@@ -172,7 +173,7 @@ write_requests! {
     }
     /// Removes a policy.
     AclPolicyDeleteRequest {
-        /// Its id.
+        /// The policy ID.
         #[serde(rename = "PolicyID")]
         policy_id: String,
     }
@@ -183,7 +184,7 @@ write_requests! {
     }
     /// Removes a role.
     AclRoleDeleteRequest {
-        /// Its id.
+        /// The role ID.
         #[serde(rename = "RoleID")]
         role_id: String,
     }
@@ -194,7 +195,7 @@ write_requests! {
     }
     /// Removes a binding rule.
     AclBindingRuleDeleteRequest {
-        /// Its id.
+        /// The binding rule ID.
         #[serde(rename = "BindingRuleID")]
         binding_rule_id: String,
     }
@@ -205,19 +206,19 @@ write_requests! {
     }
     /// Removes an auth method.
     AclAuthMethodDeleteRequest {
-        /// Its name.
+        /// The auth method's name.
         auth_method_name: String,
     }
-    /// Gets a token for the credential of another system.
+    /// Exchanges an external credential for a token.
     AclLoginRequest {
         /// The credential.
         auth: Option<AclLoginParams>,
     }
-    /// Gives a token of a login back.
+    /// Deletes the caller's login token.
     AclLogoutRequest {}
 }
 
-/// The credential of another system.
+/// The parameters of a login.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AclLoginParams {
@@ -226,7 +227,7 @@ pub struct AclLoginParams {
     /// The credential.
     #[debug("{}", hidden(bearer_token))]
     pub bearer_token: String,
-    /// For the description of the token.
+    /// Metadata to include in the token's description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub meta: StringMap,
 }
@@ -234,20 +235,20 @@ pub struct AclLoginParams {
 replies! {
     /// A token.
     AclTokenResponse {
-        /// The token; none when there is no such one.
+        /// The token, or `None` if it does not exist.
         token: Option<Arc<AclToken>>,
-        /// The secret is not shown.
+        /// Whether the secret is redacted.
         redacted: bool,
-        /// Datacenter that answered.
+        /// The datacenter that served the request.
         source_datacenter: String,
-        /// All policies in full, when asked for.
+        /// The full policies, for an expanded read.
         expanded_policies: Option<Vec<Arc<AclPolicy>>>,
-        /// All roles in full, when asked for.
+        /// The full roles, for an expanded read.
         expanded_roles: Option<Vec<Arc<AclRole>>>,
-        /// Enterprise.
+        /// Consul Enterprise only.
         #[serde(rename = "NamespaceDefaultPolicyIDs")]
         namespace_default_policy_ids: Option<Vec<String>>,
-        /// Enterprise.
+        /// Consul Enterprise only.
         #[serde(rename = "NamespaceDefaultRoleIDs")]
         namespace_default_role_ids: Option<Vec<String>>,
         /// `acl.default_policy` of the server that expanded it.
@@ -266,16 +267,16 @@ replies! {
     }
     /// Several tokens.
     AclTokenBatchResponse {
-        /// Those that exist and may be seen.
+        /// The requested tokens that exist and are visible to the caller.
         tokens: Vec<Arc<AclToken>>,
-        /// Secrets are not shown.
+        /// Whether secrets are redacted.
         redacted: bool,
-        /// Some may not be seen.
+        /// Whether ACLs filtered out some tokens.
         removed: bool,
     }
     /// A policy.
     AclPolicyResponse {
-        /// The policy; none when there is no such one.
+        /// The policy, or `None` if it does not exist.
         policy: Option<Arc<AclPolicy>>,
     }
     /// Policies.
@@ -285,12 +286,12 @@ replies! {
     }
     /// Several policies.
     AclPolicyBatchResponse {
-        /// Those that exist.
+        /// The requested policies that exist.
         policies: Vec<Arc<AclPolicy>>,
     }
     /// A role.
     AclRoleResponse {
-        /// The role; none when there is no such one.
+        /// The role, or `None` if it does not exist.
         role: Option<Arc<AclRole>>,
     }
     /// Roles.
@@ -300,12 +301,12 @@ replies! {
     }
     /// Several roles.
     AclRoleBatchResponse {
-        /// Those that exist.
+        /// The requested roles that exist.
         roles: Vec<Arc<AclRole>>,
     }
     /// A binding rule.
     AclBindingRuleResponse {
-        /// The rule; none when there is no such one.
+        /// The binding rule, or `None` if it does not exist.
         binding_rule: Option<Arc<BindingRule>>,
     }
     /// Binding rules.
@@ -315,7 +316,7 @@ replies! {
     }
     /// An auth method.
     AclAuthMethodResponse {
-        /// The method; none when there is no such one.
+        /// The auth method, or `None` if it does not exist.
         auth_method: Option<Arc<AuthMethod>>,
     }
     /// Auth methods.
@@ -337,76 +338,76 @@ macro_rules! entries {
 }
 
 entries! {
-    /// Log entry: the first token, while there may be one.
+    /// Log entry that creates the bootstrap token, if bootstrapping is allowed.
     AclBootstrapEntry {
         /// The token.
         token: AclToken,
-        /// Index of the last bootstrap, to have another one; 0 for the first.
+        /// Index of the previous bootstrap, to bootstrap again; 0 for the first time.
         reset_index: Index,
     }
-    /// Log entry: tokens.
+    /// Log entry that stores tokens.
     AclTokenBatchSet {
         /// The tokens.
         tokens: Vec<AclToken>,
-        /// Only over tokens that have the ModifyIndex of these.
+        /// Check-and-set: writes only tokens whose ModifyIndex matches the stored one.
         #[serde(rename = "CAS")]
         cas: bool,
-        /// Links may lead nowhere: what they lead to may come later.
+        /// Allows dangling links, whose targets may be replicated later.
         allow_missing_links: bool,
-        /// A token that grants nothing is refused.
+        /// Rejects a token that grants nothing.
         prohibit_unprivileged: bool,
-        /// They come from the primary datacenter.
+        /// Whether the tokens are replicated from the primary datacenter.
         from_replication: bool,
     }
-    /// Log entry: tokens go.
+    /// Log entry that deletes tokens.
     AclTokenBatchDelete {
-        /// Their accessors.
+        /// The accessor IDs.
         #[serde(rename = "TokenIDs")]
         token_ids: Vec<String>,
     }
-    /// Log entry: policies.
+    /// Log entry that stores policies.
     AclPolicyBatchSet {
         /// The policies.
         policies: Vec<AclPolicy>,
     }
-    /// Log entry: policies go.
+    /// Log entry that deletes policies.
     AclPolicyBatchDelete {
-        /// Their ids.
+        /// The policy IDs.
         #[serde(rename = "PolicyIDs")]
         policy_ids: Vec<String>,
     }
-    /// Log entry: roles.
+    /// Log entry that stores roles.
     AclRoleBatchSet {
         /// The roles.
         roles: Vec<AclRole>,
-        /// Links may lead nowhere: what they lead to may come later.
+        /// Allows dangling links, whose targets may be replicated later.
         allow_missing_links: bool,
     }
-    /// Log entry: roles go.
+    /// Log entry that deletes roles.
     AclRoleBatchDelete {
-        /// Their ids.
+        /// The role IDs.
         #[serde(rename = "RoleIDs")]
         role_ids: Vec<String>,
     }
-    /// Log entry: binding rules.
+    /// Log entry that stores binding rules.
     AclBindingRuleBatchSet {
         /// The rules.
         binding_rules: Vec<BindingRule>,
     }
-    /// Log entry: binding rules go.
+    /// Log entry that deletes binding rules.
     AclBindingRuleBatchDelete {
-        /// Their ids.
+        /// The binding rule IDs.
         #[serde(rename = "BindingRuleIDs")]
         binding_rule_ids: Vec<String>,
     }
-    /// Log entry: auth methods.
+    /// Log entry that stores auth methods.
     AclAuthMethodBatchSet {
         /// The methods.
         auth_methods: Vec<AuthMethod>,
     }
-    /// Log entry: auth methods go, with their binding rules and tokens.
+    /// Log entry that deletes auth methods with their binding rules and tokens.
     AclAuthMethodBatchDelete {
-        /// Their names.
+        /// The auth methods' names.
         auth_method_names: Vec<String>,
     }
 }

@@ -1,4 +1,5 @@
-//! The deserializer: reads every form of a value, takes `nil` for the zero of any type.
+//! The msgpack deserializer. It accepts every encoding of a value and reads `nil` as the zero value
+//! of any type.
 
 use super::budget::{MAP_BYTES, charge};
 use super::read::Shape;
@@ -52,7 +53,7 @@ impl<'de> Decoder<'de> {
         Decoder { input, pos: 0, depth: 0, bounds }
     }
 
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     pub fn position(&self) -> usize {
         self.pos
     }
@@ -74,7 +75,8 @@ impl<'de> Decoder<'de> {
         self.input.get(self.pos).copied().ok_or_else(|| Error("unexpected end of input".into()))
     }
 
-    /// A length whose elements, at one byte each or more, still fit into the input.
+    /// Validates a container's length against the remaining input. Each value takes at least one
+    /// byte.
     fn elements(&mut self, count: u64, values_per_element: u64) -> Result<usize> {
         if count.saturating_mul(values_per_element) > (self.input.len() - self.pos) as u64 {
             return Err(Error("length beyond the end of input".into()));
@@ -84,7 +86,7 @@ impl<'de> Decoder<'de> {
 
     fn token(&mut self) -> Result<Token<'de>> {
         let marker = self.bytes(1)?[0];
-        // most values are short texts and small numbers
+        // Fast path: most values are short strings and small numbers.
         match marker {
             0x00..=0x7f => return Ok(Token::Unsigned(marker.into())),
             0xa0..=0xbf => return Ok(Token::Raw(self.bytes((marker & 0x1f).into())?)),
@@ -123,7 +125,7 @@ impl<'de> Decoder<'de> {
         })
     }
 
-    /// Passes over one value.
+    /// Skips one value.
     pub fn skip(&mut self) -> Result<()> {
         self.count().map(drop)
     }
@@ -197,7 +199,7 @@ impl<'de> Decoder<'de> {
             Token::Nil => visitor.visit_u64(0),
             Token::Unsigned(value) => visitor.visit_u64(value),
             Token::Signed(value) => visitor.visit_i64(value),
-            // Numbers of free maps arrive as floats; only whole ones are integers.
+            // Numbers in free-form maps arrive as floats; accept those that are whole.
             Token::Float(value) if value.fract() == 0.0 && value.abs() < 9.0e15 => visitor.visit_i64(value as i64),
             token => mismatch(&token, "an integer"),
         }
@@ -214,7 +216,8 @@ impl<'de> Decoder<'de> {
     }
 }
 
-/// Strings are text for us but any bytes for the writers; what is not UTF-8 is replaced, as their JSON does.
+/// Visits a string. Go strings may hold any bytes, so invalid UTF-8 is replaced, as Go's JSON
+/// encoder does.
 fn text<'de, V: Visitor<'de>>(bytes: &'de [u8], visitor: V) -> Result<V::Value> {
     match std::str::from_utf8(bytes) {
         Ok(text) => visitor.visit_borrowed_str(text),
@@ -246,7 +249,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64);
     forward!(float: deserialize_f32 deserialize_f64);
     forward!(deserialize_str: deserialize_char deserialize_string);
-    // names of fields are compared, not kept: they need not be text
+    // Field names are only compared, so they need not be valid UTF-8.
     forward!(deserialize_bytes: deserialize_byte_buf deserialize_identifier);
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -343,7 +346,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
     ) -> Result<V::Value> {
         match self.token()? {
             Token::Raw(bytes) => {
-                let name = std::str::from_utf8(bytes).map_err(|_| Error("a variant name that is not text".into()))?;
+                let name = std::str::from_utf8(bytes).map_err(|_| Error("variant name is not valid UTF-8".into()))?;
                 visitor.visit_enum(name.into_deserializer())
             }
             Token::Map(1) => self.nested(|decoder| visitor.visit_enum(Variant { decoder })),
@@ -364,7 +367,7 @@ struct Items<'a, 'de> {
 }
 
 impl Items<'_, '_> {
-    /// Passes over what the visitor did not want.
+    /// Skips the elements that the visitor did not consume.
     fn drain(self) -> Result<()> {
         (0..self.left).try_for_each(|_| self.decoder.skip())
     }

@@ -1,19 +1,20 @@
-//! Values of any shape, for `tribune_fuzzing`.
+//! Fuzz target for arbitrary msgpack values, used by `tribune_fuzzing`.
 
 use super::{from_prefix, from_slice, read_value, to_vec, value_len};
 use serde_json::Value;
 
-/// Finds the end of a value in memory and in a stream, which must be the same, and decodes it.
+/// Checks that the in-memory and streaming readers find the same end of a value, and that the value
+/// round-trips.
 pub fn value(data: &[u8]) {
     let length = value_len(data).ok();
     let (mut stream, mut read) = (data, Vec::new());
     let found = read_value(&mut stream, &mut read).ok().map(|()| read.len());
-    // only the reader of a stream takes values of any depth: it keeps nothing of them
-    assert!(length.is_none() || found == length, "where a value ends");
+    // Only the streaming reader accepts any depth, because it builds no values.
+    assert!(length.is_none() || found == length, "value lengths differ");
     if let Ok((value, taken)) = from_prefix::<Value>(data) {
-        assert_eq!(Some(taken), length, "where a value ends");
-        let bytes = to_vec(&value).expect("what was decoded can be encoded");
-        let again: Value = from_slice(&bytes).expect("what was encoded is read");
-        assert_eq!(to_vec(&again), Ok(bytes), "a value changes on its way");
+        assert_eq!(Some(taken), length, "value lengths differ");
+        let bytes = to_vec(&value).expect("a decoded value encodes");
+        let again: Value = from_slice(&bytes).expect("an encoded value decodes");
+        assert_eq!(to_vec(&again), Ok(bytes), "a value does not round-trip");
     }
 }

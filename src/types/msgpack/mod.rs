@@ -1,8 +1,9 @@
-//! The msgpack dialect of server RPC, raft entries and snapshots (`spec/rpc.md` 5).
+//! The msgpack variant used by server RPC, Raft entries and snapshots (`spec/rpc.md` 5).
 //!
-//! Old msgpack rules on output (strings and bytes both in the raw family, floats always 64 bits, structs as maps sorted by
-//! field name); on input every newer form is read as well, `nil` is the zero of any type, and unknown fields are skipped.
-//! Nesting and lengths are bounded before anything is allocated, because the bytes come from outside.
+//! Output follows the old msgpack specification: strings and bytes both use the raw family, floats
+//! are always 64 bits, and structs are maps sorted by field name. Input may also use the newer
+//! formats; `nil` is the zero value of any type, and unknown fields are skipped. The input is
+//! untrusted, so nesting and lengths are checked before anything is allocated.
 
 mod budget;
 mod de;
@@ -21,27 +22,27 @@ use serde::Serialize;
 use serde::de::Deserialize;
 use std::fmt;
 
-/// Deepest nesting of arrays and maps that is read anywhere.
+/// Maximum nesting depth of arrays and maps in any value.
 pub const MAX_DEPTH: usize = 160;
 
-/// Deepest nesting of what is stored: an entry of the log, a record of a snapshot. Answers wrap its rows a few levels deeper,
-/// and must still be read.
+/// Maximum nesting depth of log entries and snapshot records. It is below [`MAX_DEPTH`] because
+/// responses wrap stored rows in a few more levels.
 pub const STORED_DEPTH: usize = 128;
 
-/// How deep and how long a value may be.
+/// Limits on a value's depth and size.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Arrays and maps in each other.
+    /// Maximum nesting depth of arrays and maps.
     pub depth: usize,
-    /// Bytes of its encoding; looked at when it is written.
+    /// Maximum encoded size in bytes, enforced when encoding.
     pub bytes: usize,
 }
 
 impl Bounds {
-    /// What is read and written everywhere.
+    /// The general limits.
     pub const ANY: Bounds = Bounds { depth: MAX_DEPTH, bytes: usize::MAX };
 
-    /// What is read from the log and from snapshots.
+    /// The limits for log entries and snapshot records.
     pub const STORED: Bounds = Bounds { depth: STORED_DEPTH, bytes: usize::MAX };
 
     fn too_deep(&self) -> Error {
@@ -53,7 +54,7 @@ impl Bounds {
     }
 }
 
-/// Why bytes are no value of the wanted type, or a value cannot be written.
+/// A msgpack encoding or decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("msgpack: {0}")]
 pub struct Error(pub String);
@@ -77,12 +78,12 @@ pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Error> {
     Ok(out)
 }
 
-/// Encodes a value behind what `out` already holds.
+/// Encodes a value and appends it to `out`.
 pub fn to_end_of<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<(), Error> {
     to_end_within(Bounds::ANY, out, value)
 }
 
-/// [`to_end_of`] within bounds. After an error `out` holds a part of the value.
+/// Like [`append`], but within `bounds`. After an error, `out` contains a partial value.
 pub fn to_end_within<T: Serialize + ?Sized>(bounds: Bounds, out: &mut Vec<u8>, value: &T) -> Result<(), Error> {
     value.serialize(&mut ser::Encoder::new(out, bounds))
 }
@@ -92,12 +93,12 @@ pub fn from_slice<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error
     whole(bytes, decode(Bounds::ANY, bytes)?)
 }
 
-/// [`from_prefix`] for records of snapshots, which stand one behind the other.
+/// Like [`from_prefix`], for consecutive snapshot records.
 pub fn from_stored_prefix<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<(T, usize), Error> {
     decode(Bounds::STORED, bytes)
 }
 
-/// [`from_slice`] for entries of the log and records of snapshots.
+/// Like [`from_slice`], for log entries and snapshot records.
 pub fn from_stored<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
     whole(bytes, decode(Bounds::STORED, bytes)?)
 }
@@ -106,7 +107,7 @@ fn whole<T>(bytes: &[u8], (value, len): (T, usize)) -> Result<T, Error> {
     if len == bytes.len() { Ok(value) } else { Err(Error(format!("{} bytes after the value", bytes.len() - len))) }
 }
 
-/// Decodes the first value and tells how many bytes it took.
+/// Decodes the first value and returns it with its encoded length.
 pub fn from_prefix<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<(T, usize), Error> {
     decode(Bounds::ANY, bytes)
 }
@@ -117,7 +118,7 @@ fn decode<'de, T: Deserialize<'de>>(bounds: Bounds, bytes: &'de [u8]) -> Result<
     Ok((value, decoder.position()))
 }
 
-/// Length of the first value.
+/// Returns the encoded length of the first value.
 pub fn value_len(bytes: &[u8]) -> Result<usize, Error> {
     let mut decoder = de::Decoder::new(bytes, Bounds::ANY);
     decoder.skip()?;

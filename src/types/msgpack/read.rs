@@ -1,16 +1,16 @@
-//! One raw value from a stream, for records that stand one behind the other without a length.
+//! Reads one raw msgpack value from a stream of consecutive records without length prefixes.
 
 use super::value_len;
 use std::io::{self, BufRead, ErrorKind, Read};
 
-/// Longest value of a stream of records. A record holds what came in two entries of the log at most (a node and its service),
-/// and those are far shorter.
+/// Maximum size of a record, in bytes. A record combines at most two log entries (a node and its
+/// service), which are far smaller.
 pub const RECORD_LIMIT: usize = 128 << 20;
 
 /// Reads exactly one value from a stream and appends its raw bytes to `out`, which may grow to [`RECORD_LIMIT`]. Never reads
 /// beyond the value; memory grows only with bytes that have really arrived.
 pub fn read_value(reader: &mut dyn BufRead, out: &mut Vec<u8>) -> io::Result<()> {
-    // nearly always all of it has arrived
+    // Fast path: the whole value is usually buffered.
     if let Ok(arrived) = reader.fill_buf()
         && let Ok(len) = value_len(arrived)
     {
@@ -36,13 +36,13 @@ pub fn read_value(reader: &mut dyn BufRead, out: &mut Vec<u8>) -> io::Result<()>
     Ok(())
 }
 
-/// How the bytes behind a marker are laid out.
+/// The layout of the bytes that follow a marker.
 pub struct Shape {
-    /// Bytes of the big-endian length behind the marker; 0 when the marker says it all.
+    /// Size of the big-endian length after the marker; 0 if the marker encodes the length.
     pub length_bytes: u8,
     /// Payload bytes or elements when there is no length.
     pub fixed: u64,
-    /// Payload bytes beside the length (the type of an extension).
+    /// Payload bytes not included in the length (the type of an extension).
     pub extra: u64,
     /// The length counts elements, not bytes.
     pub container: bool,
@@ -51,7 +51,7 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The layout that a marker byte announces.
+    /// Returns the layout for a marker byte.
     pub fn of(marker: u8) -> Shape {
         let payload =
             |length_bytes, fixed, extra| Shape { length_bytes, fixed, extra, container: false, per_element: 0 };
@@ -81,11 +81,11 @@ impl Shape {
     }
 }
 
-/// Copies `len` bytes to `out`; for up to eight of them also returns their big-endian number.
+/// Copies `len` bytes to `out`. If `len` is at most 8, also returns them as a big-endian number.
 fn take(reader: &mut dyn BufRead, len: u64, out: &mut Vec<u8>) -> io::Result<u64> {
     let start = out.len();
     if len.saturating_add(start as u64) > RECORD_LIMIT as u64 {
-        return Err(io::Error::new(ErrorKind::FileTooLarge, format!("a record above {RECORD_LIMIT} bytes")));
+        return Err(io::Error::new(ErrorKind::FileTooLarge, format!("record exceeds {RECORD_LIMIT} bytes")));
     }
     if len <= 8 {
         out.resize(start + len as usize, 0);

@@ -1,4 +1,4 @@
-//! The serializer: smallest integers, raw strings, sorted struct fields.
+//! The msgpack serializer. It writes minimal integers, raw strings and sorted struct fields.
 
 use super::{Bounds, Error};
 use serde::ser::{self, Serialize};
@@ -6,16 +6,17 @@ use std::ops::Range;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Appends values to a buffer. What its bounds forbid is refused while it is written: the buffer does not grow far beyond them.
+/// Appends values to a buffer. Bounds are enforced during writing, so the buffer never grows far
+/// beyond them.
 pub struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     bounds: Bounds,
     depth: usize,
-    /// Length of the buffer at which the value has all its bytes.
+    /// Buffer length at which the value reaches its size limit.
     end: usize,
     /// Fields of the structs that are being written, those of the innermost last.
     fields: Vec<Field>,
-    /// Where fields are brought into order.
+    /// Scratch buffer for sorting fields.
     sorted: Vec<u8>,
 }
 
@@ -25,7 +26,7 @@ impl<'a> Encoder<'a> {
         Encoder { out, bounds, depth: 0, end, fields: Vec::new(), sorted: Vec::new() }
     }
 
-    /// Goes into a container; the caller leaves it by setting the depth back.
+    /// Enters a container and returns the previous depth, which the caller passes to `leave`.
     fn enter(&mut self) -> Result<usize> {
         let outside = self.depth;
         if outside >= self.bounds.depth {
@@ -45,7 +46,7 @@ impl<'a> Encoder<'a> {
         if self.out.len().saturating_add(more) > self.end { Err(self.bounds.too_long()) } else { Ok(()) }
     }
 
-    /// The name of a variant with content: a map of one entry.
+    /// Starts a variant with content, which is a map of one entry, and writes its name.
     fn variant(&mut self, name: &str) -> Result<usize> {
         let outside = self.enter()?;
         header(self.out, 0x80, 1)?;
@@ -71,7 +72,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// Header of an array (`fix` 0x90) or a map (`fix` 0x80).
+/// Writes the header of an array (`fix` 0x90) or a map (`fix` 0x80).
 fn header(out: &mut Vec<u8>, fix: u8, len: usize) -> Result<()> {
     let long = if fix == 0x90 { 0xdc } else { 0xde };
     match u32::try_from(len).map_err(|_| Error("more than 4 G elements".into()))? {
@@ -286,32 +287,32 @@ seq_like!(
     SerializeTupleVariant serialize_field
 );
 
-/// Fields for which there is room from the beginning: those of a small request with the structs in it.
+/// Initial capacity of the field stack: enough for a small request with its nested structs.
 const USUAL_FIELDS: usize = 16;
 
 /// A field in the buffer.
 struct Field {
-    /// The first letters of its name as a number, which is compared at once.
+    /// The first 8 bytes of the name as a number, for fast comparison.
     first: u64,
     name: Range<usize>,
     /// Name and value.
     all: Range<usize>,
 }
 
-/// A map whose entries are brought into the order of their names when all are written.
+/// A map whose entries are sorted by name once all have been written.
 struct Sorter {
-    /// Where it begins.
+    /// Offset of the map's header.
     start: usize,
-    /// Where its first entry begins.
+    /// Offset of the first entry.
     body: usize,
-    /// Its first entry among [`Encoder::fields`].
+    /// Index of the first entry in [`Encoder::fields`].
     first: usize,
-    /// Entries for which its header was written.
+    /// The entry count written in the header.
     expected: usize,
 }
 
 impl Encoder<'_> {
-    /// Begins such a map. It may turn out to have more or less than `expected` entries.
+    /// Starts a sorted map. The final number of entries may differ from `expected`.
     fn sorter(&mut self, expected: usize) -> Result<Sorter> {
         let start = self.out.len();
         header(self.out, 0x80, expected)?;
@@ -319,13 +320,13 @@ impl Encoder<'_> {
         Ok(Sorter { start, body: self.out.len(), first: self.fields.len(), expected })
     }
 
-    /// Its next entry follows.
+    /// Marks the start of an entry.
     fn begin_field(&mut self) {
         let here = self.out.len();
         self.fields.push(Field { first: 0, name: here..here, all: here..here });
     }
 
-    /// The name of the entry is written.
+    /// Marks the end of the entry's name.
     fn end_name(&mut self) {
         let field = self.fields.last_mut().expect("begun");
         let marker = match self.out[field.all.start] {
@@ -341,12 +342,12 @@ impl Encoder<'_> {
         field.first = u64::from_be_bytes(first);
     }
 
-    /// The entry is written.
+    /// Marks the end of the entry.
     fn end_field(&mut self) {
         self.fields.last_mut().expect("begun").all.end = self.out.len();
     }
 
-    /// Ends the map.
+    /// Sorts the map's entries and corrects its header.
     fn sort(&mut self, Sorter { start, body, first, expected }: Sorter) -> Result<()> {
         let (out, fields) = (&mut *self.out, &mut self.fields[first..]);
         let order =

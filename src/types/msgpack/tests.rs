@@ -15,7 +15,8 @@ fn vectors() -> Value {
     serde_json::from_str(include_str!("../../../tests/vectors/rpc-vectors.json")).expect("vectors are JSON")
 }
 
-/// Recorded bodies whose vector marks bytes that are no text cannot be compared as JSON.
+/// Returns whether a recorded body can be compared as JSON, which requires that it has no
+/// `$`-marked binary values.
 fn is_plain(value: &Value) -> bool {
     match value {
         Value::Object(map) => map.iter().all(|(key, value)| !key.starts_with('$') && is_plain(value)),
@@ -126,7 +127,7 @@ fn what_is_written_within_bounds_is_read_within_them() {
     }
     let short = Bounds { bytes: 1000, ..Bounds::ANY };
     let mut out = vec![0; 500];
-    to_end_within(short, &mut out, &vec![1; 997]).expect("what stands before it does not count");
+    to_end_within(short, &mut out, &vec![1; 997]).expect("existing buffer contents do not count");
     let mut out = Vec::new();
     assert!(to_end_within(short, &mut out, &vec![1; 998]).is_err());
     assert!(to_end_within(short, &mut out, &vec!["x".repeat(100); 1 << 20]).is_err());
@@ -145,7 +146,8 @@ fn recorded_bodies_decode_to_their_expected_content_and_encode_to_the_same_bytes
             }
             let bytes = hex(bytes);
             let value: Value = from_slice(&bytes).expect("decodes");
-            // Through text, because the expectation lost the last bit of some floats there.
+            // Compare via JSON text, because the expected values lost the last bit of some floats
+            // that way.
             let text: Value = serde_json::from_str(&value.to_string()).expect("JSON");
             assert_eq!(&text, expected, "{}", call["method"]);
             if call["from"].as_str().is_some_and(|from| from.starts_with("client agent")) {
@@ -161,7 +163,7 @@ fn recorded_bodies_decode_to_their_expected_content_and_encode_to_the_same_bytes
     assert!(compared > 20, "{compared} bodies compared");
 }
 
-/// Decodes the recorded requests of a method and checks that what we write means the same.
+/// Decodes the recorded requests of a method and checks that they round-trip.
 fn typed<T: Serialize + for<'de> Deserialize<'de> + PartialEq + fmt::Debug>(method: &str) {
     let vectors = vectors();
     let calls = vectors["calls"].as_array().expect("calls").iter();
@@ -236,7 +238,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let decoded = from_prefix::<Value>(&bytes).map(|(_, len)| len);
         if let Ok(len) = decoded {
             let mut copy = Vec::new();
