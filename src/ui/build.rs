@@ -1,4 +1,4 @@
-//! Writes the table of the files below `web/`, so that a file is served because it is there.
+//! Generates the table of embedded files from the contents of `web/`.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -6,20 +6,20 @@ use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=web");
-    let root = Path::new(&env::var("CARGO_MANIFEST_DIR").expect("cargo says where the crate is")).join("web");
+    let root = Path::new(&env::var("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR")).join("web");
     let mut files = Vec::new();
     collect(&root, &mut files)?;
     files.sort();
     let mut table = String::from("&[\n");
     for file in &files {
-        let name = file.strip_prefix(&root).expect("a file below the folder").display().to_string();
-        writeln!(table, "    ({name:?}, include_bytes!({file:?})),").expect("a String takes all text");
+        let name = file.strip_prefix(&root).expect("the file is under web/").display().to_string();
+        writeln!(table, "    ({name:?}, include_bytes!({file:?})),").expect("writing to a String cannot fail");
     }
     table.push(']');
-    fs::write(Path::new(&env::var("OUT_DIR").expect("cargo says where to write")).join("files.rs"), table)
+    fs::write(Path::new(&env::var("OUT_DIR").expect("cargo sets OUT_DIR")).join("files.rs"), table)
 }
 
-/// All files of a folder and its folders, but for those that editors hide.
+/// Collects the files under a directory recursively, skipping hidden files and editor backups.
 fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

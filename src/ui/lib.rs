@@ -1,6 +1,8 @@
-//! The web UI: its files, from the binary or from a folder, in the form in which browsers get them (`docs/ui.md`).
+//! The web UI's static assets (`docs/ui.md`).
 //!
-//! What lies below `web/` runs as it stands: plain modules and style sheets, no tool makes them.
+//! [`Files`] selects between the assets embedded in the binary and a directory on disk, and returns
+//! each as a [`File`] with its content type and ETag. The sources in `web/` are plain ES modules
+//! and style sheets that are served as is, with no build step.
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
@@ -14,11 +16,12 @@ use std::sync::LazyLock;
 /// `/robots.txt`.
 pub const ROBOTS: &str = "# http://www.robotstxt.org\nUser-agent: *\nDisallow: *\n";
 
-/// The index while the UI is off.
+/// Body of the index page when the UI is disabled.
 pub const DISABLED: &str =
     "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
 
-/// Headers of every file. The page runs what comes from here and nothing else: all that is registered is hostile text.
+/// Response headers for every file. The CSP allows only same-origin resources, as a defense against
+/// XSS: everything in the catalog is untrusted.
 pub const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
@@ -27,20 +30,20 @@ pub const HEADERS: [(&str, &str); 4] = [
     ),
     ("x-content-type-options", "nosniff"),
     ("referrer-policy", "same-origin"),
-    // names do not change with contents, so browsers ask each time whether what they have is current
+    // File names are not content-hashed, so browsers must revalidate.
     ("cache-control", "no-cache"),
 ];
 
-/// The page for all addresses that are no file.
+/// The single-page app's entry point, served for every path that is not a file.
 const PAGE: &str = "index.html";
 
-/// Where the scripts of the configuration are, as one file. Pages of other makes look for it there too.
+/// Path of the concatenated metrics provider scripts. Consul's UI loads them from the same path.
 pub const SCRIPTS: &str = "assets/compiled-metrics-providers.js";
 
-/// Largest file of a folder, bytes.
+/// Maximum size of a file served from disk.
 pub const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// Endings and what browsers call them.
+/// File extensions and their content types.
 const TYPES: &[(&str, &str)] = &[
     ("css", "text/css; charset=utf-8"),
     ("gif", "image/gif"),
@@ -59,26 +62,26 @@ const TYPES: &[(&str, &str)] = &[
     ("woff2", "font/woff2"),
 ];
 
-/// The files in the binary, by their place below `web/`.
+/// The embedded files, keyed by their path under `web/`.
 const EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
-/// The same in their final form, made when the first browser asks.
+/// The embedded files with ETags and gzip encodings, computed on first use.
 static READY: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| {
     let ready =
         |&(path, body): &(&'static str, &'static [u8])| (path, File::new(path, Bytes::from_static(body)).packed());
     EMBEDDED.iter().map(ready).collect()
 });
 
-/// A file as browsers get it.
+/// A static asset, ready to be served.
 #[derive(Clone, Debug)]
 pub struct File {
     /// Content type.
     pub content_type: &'static str,
-    /// Changes with the content. Weak, because the compressed form has the same.
+    /// Hash of the content. The ETag is weak because the gzip encoding shares it.
     pub etag: String,
     /// The content.
     pub body: Bytes,
-    /// The same by gzip, where that is shorter.
+    /// The gzip encoding, if it is smaller.
     pub gzip: Option<Bytes>,
 }
 
@@ -92,29 +95,30 @@ impl File {
 
     fn packed(mut self) -> File {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        let packed = encoder.write_all(&self.body).and_then(|()| encoder.finish()).expect("a Vec takes all bytes");
+        let packed = encoder.write_all(&self.body).and_then(|()| encoder.finish()).expect("writing to a Vec cannot fail");
         self.gzip = (packed.len() < self.body.len()).then(|| packed.into());
         self
     }
 }
 
-/// The content type of a name with a known ending.
+/// Returns the content type for a path with a known extension.
 fn content_type(path: &str) -> Option<&'static str> {
     let (_, ending) = path.rsplit('/').next()?.rsplit_once('.')?;
     TYPES.iter().find(|(known, _)| ending.eq_ignore_ascii_case(known)).map(|(_, content_type)| *content_type)
 }
 
-/// Where the files of a UI are.
+/// The source of the UI's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Files {
     /// In the binary.
     Embedded,
-    /// In a folder, read anew for each request. Its owner may point out of it with symbolic links, an address cannot.
+    /// In a directory, read on every request. Symlinks may point outside it, but request paths
+    /// cannot.
     Folder(PathBuf),
 }
 
 impl Files {
-    /// The file at a decoded path below the UI; none when there is no such file.
+    /// Returns the file at a percent-decoded path relative to the UI root, if it exists.
     pub async fn find(&self, path: &str) -> Option<File> {
         match self {
             Files::Embedded => READY.get(path).cloned(),
@@ -122,11 +126,12 @@ impl Files {
         }
     }
 
-    /// The page for the address `path` below the UI, as it stands in the request. It learns in its head how to get to the UI's
-    /// root from there, and `settings`. None for addresses of files that are missing, and when there is no page.
+    /// Returns `index.html` for the raw request `path`, with a `<base>` element that points to the
+    /// UI root and with `settings` injected into its head. Returns `None` if the path looks like a
+    /// missing asset or there is no `index.html`.
     pub async fn page(&self, path: &str, settings: &Value) -> Option<File> {
         let depth = path.matches('/').count();
-        // all pages that end in a name of the users' choice are deeper
+        // Routes that end in a user-chosen name, which may look like a file name, are all deeper.
         if depth < 2 && content_type(path).is_some() {
             return None;
         }
@@ -142,12 +147,12 @@ impl Files {
     }
 }
 
-/// A text inside the quotes of an attribute.
+/// Escapes a string for a double-quoted HTML attribute.
 fn attribute(text: &str) -> String {
     text.replace('&', "&amp;").replace('"', "&quot;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// Reads a file of a folder.
+/// Reads a file from a directory, rejecting path traversal.
 async fn read(folder: &Path, path: &str) -> Option<File> {
     let leaves = |part: &str| matches!(part, "" | "." | "..") || part.contains('\0');
     if path.split('/').any(leaves) {
@@ -156,7 +161,7 @@ async fn read(folder: &Path, path: &str) -> Option<File> {
     Some(File::new(path, content(&folder.join(path)).await?.into()))
 }
 
-/// What is in a file. Neither folders nor devices are read.
+/// Reads a regular file of at most [`MAX_FILE_BYTES`].
 async fn content(place: &Path) -> Option<Vec<u8>> {
     let about = tokio::fs::metadata(place).await.ok()?;
     if !about.is_file() || about.len() > MAX_FILE_BYTES {
@@ -165,7 +170,7 @@ async fn content(place: &Path) -> Option<Vec<u8>> {
     tokio::fs::read(place).await.ok()
 }
 
-/// Some scripts one after the other, each with its names to itself. None when one of them cannot be read.
+/// Concatenates scripts, each in its own function scope. Returns `None` if one cannot be read.
 pub async fn scripts(places: &[String]) -> Option<File> {
     let mut all = Vec::new();
     for place in places {

@@ -2,7 +2,7 @@ use super::*;
 use regex::Regex;
 use serde_json::json;
 
-/// First load of everything, compressed, and what it adds to the binary.
+/// Size budgets: the gzipped first load, and the assets embedded in the binary.
 const MOST_BYTES: usize = 100 << 10;
 const MOST_EMBEDDED: usize = 300 << 10;
 
@@ -10,7 +10,7 @@ fn text(body: &[u8]) -> &str {
     std::str::from_utf8(body).expect("text")
 }
 
-/// A relative address, seen from a file.
+/// Resolves a relative URL against a file's path.
 fn resolve(from: &str, address: &str) -> String {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
@@ -37,7 +37,7 @@ fn every_file_that_the_page_and_its_modules_name_is_there() {
         for (ending, pattern) in named.iter().filter(|(ending, _)| path.ends_with(&format!(".{ending}"))) {
             for found in Regex::new(pattern).unwrap().captures_iter(text(body)) {
                 let address = &found[1];
-                // a module finds others from where it is, the page from the root
+                // Imports are relative to the module; URLs in the page are relative to the root.
                 let target = resolve(if *ending == "html" { "" } else { path }, address);
                 if !address.starts_with("data:") && !READY.contains_key(target.as_str()) {
                     missing.push(format!("{path} names {address}"));
@@ -53,8 +53,8 @@ fn every_file_that_the_page_and_its_modules_name_is_there() {
 fn no_file_has_a_strange_type_or_the_address_of_another_host() {
     let elsewhere = Regex::new(r#"(?:https?:|["'(])//[a-zA-Z0-9]"#).unwrap();
     for (path, body) in EMBEDDED {
-        assert!(content_type(path).is_some(), "{path} has an ending that browsers are told nothing about");
-        // names of vocabularies are no places
+        assert!(content_type(path).is_some(), "{path} has no known content type");
+        // XML namespace URIs are never fetched.
         let body = text(body).replace("http://www.w3.org/", "");
         assert!(!elsewhere.is_match(&body), "{path}: {:?}", elsewhere.find(&body));
     }
@@ -100,7 +100,7 @@ async fn a_folder_gives_its_files_and_nothing_around_it() {
     let files = Files::Folder(folder.clone());
     let found = files.find("deep/a.SVG").await.unwrap();
     assert_eq!((found.content_type, &found.body[..]), ("image/svg+xml", &b"<svg/>"[..]));
-    assert_eq!(files.find("link").await.unwrap().body, "secret", "its owner wants it so");
+    assert_eq!(files.find("link").await.unwrap().body, "secret", "symlinks are followed");
     let absolute = around.path().join("secret.txt").display().to_string();
     for path in ["", ".", "deep", "deep/", "../secret.txt", "deep/../../secret.txt", "deep//a.SVG", "a\0", &absolute] {
         assert!(files.find(path).await.is_none(), "{path:?}");
@@ -110,7 +110,7 @@ async fn a_folder_gives_its_files_and_nothing_around_it() {
     assert_eq!(
         files.page("a/b", &Value::Null).await.unwrap().body,
         "<base href='/x/'><head>",
-        "a base of its own stays"
+        "an existing base element is preserved"
     );
     std::fs::File::create(folder.join("large")).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
     assert!(files.find("large").await.is_none());

@@ -1,14 +1,15 @@
-// Kinds of access control objects: where they are, what they are called, what of them people may change. Lists and forms follow this table.
+// Table of ACL object kinds: their API paths, labels and editable fields. The ACL lists and forms are generated from
+// it.
 
 import { path } from './api.js';
 import { ago, clock } from './parts.js';
 
-/** Parts of an object's API: `make` without an id, `at` with one. */
+/** API paths of a kind: `all` lists, `make` creates, and `at(id)` addresses one object. */
 const api = (all, make, at) => ({ all, make, at });
 
 const links = (name, label, kind, hint) => ({ name, label, links: kind, hint });
 
-/** Names of identities in one line: `web, api:dc2`. */
+/** Converts identities to and from one line of text, such as `web, api:dc2`. */
 const services = {
     read: list =>
         (list ?? []).map(({ ServiceName, Datacenters }) => [ServiceName, ...(Datacenters ?? [])].join(':')).join(', '),
@@ -33,17 +34,17 @@ const grants = [
     links('Policies', 'Policies', 'policies'),
     {
         name: 'ServiceIdentities',
-        label: 'Services that it registers',
+        label: 'Service identities',
         ...services,
         hint: 'Names, or name:datacenter. Each may register itself and its sidecar, and discover everything.',
     },
-    { name: 'NodeIdentities', label: 'Nodes whose agent it is for', ...nodes, hint: 'Names, or name:datacenter.' },
+    { name: 'NodeIdentities', label: 'Node identities', ...nodes, hint: 'Names, or name:datacenter.' },
 ];
 
 /**
- * By their place in addresses. `id` is the field that identifies one, `name` what people call it, `says` a line about it, `uses` what it
- * refers to by kind. A field has `links` to another kind, or `read` and `write` between the API's form and a line of text; `first` ones are
- * chosen once and stay.
+ * ACL object kinds, keyed by URL segment. `id` names the identifying field, `name` returns the display name, `summary`
+ * the summary line, and `uses` the linked objects by kind. A field has either `links` to another kind, or `read` and
+ * `write` to convert between the API value and text. Fields marked `first` can be set only on creation.
  */
 export const kinds = {
     tokens: {
@@ -51,16 +52,16 @@ export const kinds = {
         many: 'Tokens',
         id: 'AccessorID',
         ...api('acl/tokens', 'acl/token', id => path`acl/token/${id}`),
-        name: token => token.Description || `without a description (${token.AccessorID.slice(0, 8)})`,
-        says: token => [
+        name: token => token.Description || `No description (${token.AccessorID.slice(0, 8)})`,
+        summary: token => [
             token.ExpirationTime && `valid until ${clock(token.ExpirationTime)}`,
-            token.AuthMethod && `logged in by ${token.AuthMethod}`,
+            token.AuthMethod && `issued by ${token.AuthMethod}`,
             token.Local && 'this datacenter only',
-            `made ${ago(token.CreateTime)} ago`,
+            `created ${ago(token.CreateTime)} ago`,
         ],
         uses: token => ({ policies: token.Policies, roles: token.Roles }),
         fields: [
-            { name: 'Description', label: 'What it is for' },
+            { name: 'Description', label: 'Description' },
             grants[0],
             links('Roles', 'Roles', 'roles'),
             ...grants.slice(1),
@@ -68,7 +69,7 @@ export const kinds = {
                 name: 'ExpirationTTL',
                 label: 'Valid for',
                 first: true,
-                hint: 'For example 720h. Without it the token is valid until somebody deletes it.',
+                hint: 'For example 720h. Leave empty for a token that never expires.',
             },
             { name: 'Local', label: 'Valid in this datacenter only', first: true, yes: true },
         ],
@@ -79,14 +80,14 @@ export const kinds = {
         id: 'ID',
         ...api('acl/policies', 'acl/policy', id => path`acl/policy/${id}`),
         name: policy => policy.Name,
-        says: policy => [policy.Description, policy.Datacenters && `in ${policy.Datacenters.join(', ')}`],
+        summary: policy => [policy.Description, policy.Datacenters && `in ${policy.Datacenters.join(', ')}`],
         uses: () => ({}),
         isFixed: policy => policy.Name?.startsWith('builtin/') || policy.ID === '00000000-0000-0000-0000-000000000001',
         fields: [
             { name: 'Name', label: 'Name', required: true },
-            { name: 'Description', label: 'What it is for' },
+            { name: 'Description', label: 'Description' },
             { name: 'Rules', label: 'Rules', rules: true },
-            { name: 'Datacenters', label: 'Datacenters where it holds', ...list, hint: 'All when there is none.' },
+            { name: 'Datacenters', label: 'Valid datacenters', ...list, hint: 'Leave empty for all datacenters.' },
         ],
     },
     roles: {
@@ -95,11 +96,11 @@ export const kinds = {
         id: 'ID',
         ...api('acl/roles', 'acl/role', id => path`acl/role/${id}`),
         name: role => role.Name,
-        says: role => [role.Description],
+        summary: role => [role.Description],
         uses: role => ({ policies: role.Policies }),
         fields: [
             { name: 'Name', label: 'Name', required: true },
-            { name: 'Description', label: 'What it is for' },
+            { name: 'Description', label: 'Description' },
             ...grants,
         ],
     },
@@ -109,18 +110,18 @@ export const kinds = {
         id: 'Name',
         ...api('acl/auth-methods', 'acl/auth-method', name => path`acl/auth-method/${name}`),
         name: method => method.DisplayName || method.Name,
-        says: method => [
+        summary: method => [
             method.Type,
             method.Description,
-            method.MaxTokenTTL && method.MaxTokenTTL !== '0s' && `tokens live ${method.MaxTokenTTL}`,
+            method.MaxTokenTTL && method.MaxTokenTTL !== '0s' && `token TTL ${method.MaxTokenTTL}`,
         ],
         uses: () => ({}),
         fields: [
             { name: 'Name', label: 'Name', required: true, first: true },
             { name: 'Type', label: 'Type', first: true, options: ['jwt', 'kubernetes', 'aws-iam'] },
-            { name: 'Description', label: 'What it is for' },
-            { name: 'MaxTokenTTL', label: 'Tokens live for', hint: 'For example 30m.' },
-            { name: 'Config', label: 'Settings', json: true, hint: 'JSON. Which ones there are depends on the type.' },
+            { name: 'Description', label: 'Description' },
+            { name: 'MaxTokenTTL', label: 'Maximum token TTL', hint: 'For example 30m.' },
+            { name: 'Config', label: 'Configuration', json: true, hint: 'JSON. The fields depend on the type.' },
         ],
     },
     'binding-rules': {
@@ -129,8 +130,8 @@ export const kinds = {
         id: 'ID',
         ...api('acl/binding-rules', 'acl/binding-rule', id => path`acl/binding-rule/${id}`),
         name: rule => `${rule.BindType} ${rule.BindName}`,
-        says: rule => [
-            `who logs in by ${rule.AuthMethod}${rule.Selector ? ` and fits ${rule.Selector}` : ''}`,
+        summary: rule => [
+            `auth method ${rule.AuthMethod}${rule.Selector ? `, selector ${rule.Selector}` : ''}`,
             rule.Description,
         ],
         uses: rule => ({ 'auth-methods': [{ ID: rule.AuthMethod, Name: rule.AuthMethod }] }),
@@ -138,21 +139,21 @@ export const kinds = {
             { name: 'AuthMethod', label: 'Auth method', first: true, required: true },
             {
                 name: 'Selector',
-                label: 'Whom it is for',
-                hint: 'A condition, for example value.project == "shop". Everybody when it is empty.',
+                label: 'Selector',
+                hint: 'A filter expression, for example value.project == "shop". Leave empty to match every login.',
             },
             {
                 name: 'BindType',
-                label: 'What they get',
+                label: 'Bind type',
                 options: ['service', 'node', 'role', 'policy', 'templated-policy'],
             },
             {
                 name: 'BindName',
-                label: 'Its name',
+                label: 'Bind name',
                 required: true,
-                hint: 'May contain what is known of them: ${value.project}',
+                hint: 'May interpolate identity attributes: ${value.project}',
             },
-            { name: 'Description', label: 'What it is for' },
+            { name: 'Description', label: 'Description' },
         ],
     },
 };

@@ -1,80 +1,80 @@
-// Who is looking: log in with a token or a credential, see what one has, log out.
+// Authentication: logging in with a token or an auth method, showing the current token, and logging out.
 
-import { ask, get, settings, token } from './api.js';
+import { request, get, settings, token } from './api.js';
 import { dialog } from './dialog.js';
-import { ago, clock, copied, facts, icon, say } from './parts.js';
+import { ago, clock, copyable, detailList, icon, toast } from './parts.js';
 import { h } from './view.js';
 
-/** The token of this browser as the servers know it; `null` without one, and until they have answered. */
-let self = null;
-/** They do not know it. */
-let isRefused = false;
+/** The current ACL token object, or `null` if there is none or it has not been loaded yet. */
+let currentToken = null;
+/** Whether the servers rejected the stored token. */
+let isDenied = false;
 
-/** Asks who the token belongs to. */
-export async function recognise() {
-    [self, isRefused] = [null, false];
+/** Loads the token object for the stored secret. */
+export async function loadToken() {
+    [currentToken, isDenied] = [null, false];
     if (!settings.ACLsEnabled || !token.get()) return;
     try {
-        self = await get('acl/token/self');
+        currentToken = await get('acl/token/self');
     } catch (error) {
-        isRefused = error.refused;
+        isDenied = error.isDenied;
     }
 }
 
-/** What others call the one who looks. */
+/** Returns a token's display name. */
 const nameOf = ({ Description, AccessorID }) => Description || AccessorID.slice(0, 8);
 
-/** The button in the frame. `changed` is called after every login and logout. */
+/** Renders the account button in the header. `changed` is called after every login and logout. */
 export function account(changed) {
     if (!settings.ACLsEnabled) return null;
-    if (!self) {
-        const [sign, text] = isRefused ? ['critical', 'Token not valid'] : ['person', token.get() ? 'Token' : 'Log in'];
+    if (!currentToken) {
+        const [sign, text] = isDenied ? ['critical', 'Invalid token'] : ['person', token.get() ? 'Token' : 'Log in'];
         return h('button.account', { onclick: () => logIn(changed), title: text }, icon(sign), h('span', {}, text));
     }
     return h(
         'button.account',
-        { onclick: () => about(changed), title: 'The token in use' },
+        { onclick: () => showTokenDialog(changed), title: 'Current token' },
         icon('person'),
-        h('span', {}, nameOf(self)),
+        h('span', {}, nameOf(currentToken)),
     );
 }
 
-const logIn = changed => dialog('question', 'Log in', context => form(context, () => (context.close(), changed())));
+const logIn = changed => dialog('prompt', 'Log in', context => form(context, () => (context.close(), changed())));
 
-/** Takes a secret when the servers know it. */
+/** Validates a secret with the servers and stores it. */
 async function use(secret, stay) {
     try {
-        self = await get('acl/token/self', { secret });
+        currentToken = await get('acl/token/self', { secret });
     } catch (error) {
-        throw error.refused ? new Error('No token has this secret. It may have expired, or been deleted.') : error;
+        throw error.isDenied ? new Error('No token has this secret. It may have expired, or been deleted.') : error;
     }
     token.set(secret, stay);
 }
 
-/** A credential of another system for a token of ours. */
+/** Exchanges an auth method credential for a token secret. */
 async function exchange(AuthMethod, BearerToken) {
     const body = { AuthMethod, BearerToken: BearerToken.trim() };
-    const response = await ask('acl/login', { method: 'POST', body, secret: '' });
+    const response = await request('acl/login', { method: 'POST', body, secret: '' });
     return (await response.json()).SecretID;
 }
 
-/** The form, in a dialog or in the place of a page that needs more than it was given. */
+/** Renders the login form, in a dialog or in place of a page that was denied. */
 export function form({ state, redraw }, done) {
     const submit = async event => {
         event.preventDefault();
         const { secret, method, credential, stay } = Object.fromEntries(new FormData(event.target));
-        Object.assign(state, { busy: true, refusal: null });
+        Object.assign(state, { busy: true, loginError: null });
         redraw();
         try {
             await use(state.byMethod ? await exchange(method, credential) : secret.trim(), stay);
             state.busy = false;
             done();
         } catch (error) {
-            Object.assign(state, { busy: false, refusal: error.message });
+            Object.assign(state, { busy: false, loginError: error.message });
             redraw();
         }
     };
-    const other = () => ((state.byMethod = !state.byMethod), (state.refusal = null), redraw());
+    const toggleMethod = () => ((state.byMethod = !state.byMethod), (state.loginError = null), redraw());
     const field = (name, label, attributes) =>
         h(
             'div.field',
@@ -96,54 +96,54 @@ export function form({ state, redraw }, done) {
         state.byMethod
             ? [
                   field('method', 'Auth method'),
-                  field('credential', 'Credential, for example a JSON web token', { type: 'password' }),
+                  field('credential', 'Bearer token, for example a JWT', { type: 'password' }),
               ]
-            : [field('secret', 'Secret of your token', { type: 'password', autocomplete: 'current-password' })],
+            : [field('secret', 'Token secret ID', { type: 'password', autocomplete: 'current-password' })],
         h('label.choice', {}, h('input', { type: 'checkbox', name: 'stay' }), ' Stay logged in on this device'),
-        state.refusal && h('p.notice', { role: 'alert' }, icon('critical'), ' ', state.refusal),
+        state.loginError && h('p.notice', { role: 'alert' }, icon('critical'), ' ', state.loginError),
         h(
             'div.buttons',
             {},
             h('button.main', { disabled: state.busy }, 'Log in'),
             h(
                 'button.plain',
-                { type: 'button', onclick: other },
-                state.byMethod ? 'With a token instead' : 'With an auth method',
+                { type: 'button', onclick: toggleMethod },
+                state.byMethod ? 'Use a token' : 'Use an auth method',
             ),
         ),
     );
 }
 
-function about(changed) {
-    const end = async close => {
-        // a token that a login made is of no use to anybody else
-        if (self.AuthMethod) await ask('acl/logout', { method: 'POST' }).catch(() => {});
-        token.forget();
-        self = null;
+function showTokenDialog(changed) {
+    const logOut = async close => {
+        // Destroy tokens issued by a login, since nothing else uses them.
+        if (currentToken.AuthMethod) await request('acl/logout', { method: 'POST' }).catch(() => {});
+        token.clear();
+        currentToken = null;
         close();
-        say('Logged out');
+        toast('Logged out');
         changed();
     };
     const names = list =>
         (list ?? [])
             .map(({ Name, ServiceName, NodeName, TemplateName }) => Name ?? ServiceName ?? NodeName ?? TemplateName)
             .join(', ');
-    return dialog('question', 'Your token', ({ close }) => [
-        h('h2', {}, nameOf(self)),
-        facts([
-            ['Accessor ID', copied(self.AccessorID)],
-            self.Policies && ['Policies', names(self.Policies)],
-            self.Roles && ['Roles', names(self.Roles)],
-            self.ServiceIdentities && ['For services', names(self.ServiceIdentities)],
-            self.NodeIdentities && ['For nodes', names(self.NodeIdentities)],
-            self.AuthMethod && ['Logged in by', self.AuthMethod],
-            self.ExpirationTime && ['Valid until', clock(self.ExpirationTime)],
-            ['Made', `${ago(self.CreateTime)} ago`],
+    return dialog('prompt', 'Your token', ({ close }) => [
+        h('h2', {}, nameOf(currentToken)),
+        detailList([
+            ['Accessor ID', copyable(currentToken.AccessorID)],
+            currentToken.Policies && ['Policies', names(currentToken.Policies)],
+            currentToken.Roles && ['Roles', names(currentToken.Roles)],
+            currentToken.ServiceIdentities && ['Service identities', names(currentToken.ServiceIdentities)],
+            currentToken.NodeIdentities && ['Node identities', names(currentToken.NodeIdentities)],
+            currentToken.AuthMethod && ['Issued by', currentToken.AuthMethod],
+            currentToken.ExpirationTime && ['Valid until', clock(currentToken.ExpirationTime)],
+            ['Created', `${ago(currentToken.CreateTime)} ago`],
         ]),
         h(
             'div.buttons',
             {},
-            h('button.main', { onclick: () => end(close) }, 'Log out'),
+            h('button.main', { onclick: () => logOut(close) }, 'Log out'),
             h('button', { onclick: () => (close(), logIn(changed)) }, 'Use another token'),
             h('button', { onclick: () => close() }, 'Close'),
         ),

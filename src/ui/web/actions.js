@@ -1,27 +1,27 @@
-// What people do to instances and nodes: each in a dialog that says what will follow.
+// Actions on instances, nodes and sessions. Each opens a confirmation dialog that describes the consequences.
 
 import { get, path, put } from './api.js';
 import { confirm } from './dialog.js';
-import { copied, say } from './parts.js';
+import { copyable, toast } from './parts.js';
 import { h } from './view.js';
 
-const done = (page, text) => (say(text), page.again());
+const done = (page, text) => (toast(text), page.refresh());
 
-/** Name of the node whose agent answers here; empty when the token may not know it. */
-const own = () =>
+/** Fetches the node name of the agent that serves the UI, or an empty string if the token cannot read it. */
+const localNodeName = () =>
     get('agent/self').then(
         self => self.Config.NodeName,
         () => '',
     );
 
-/** The node has an agent of its own, which tells the catalog what runs there. */
+/** Returns whether the node runs an agent, whose anti-entropy sync owns its catalog entries. */
 const hasAgent = checks => checks.some(check => check.CheckID === 'serfHealth');
 const isAlive = checks => checks.some(check => check.CheckID === 'serfHealth' && check.Status === 'passing');
 
-const reason = { name: 'reason', label: 'Reason', hint: 'Everybody who looks at it will read this.', autofocus: true };
+const reason = { name: 'reason', label: 'Reason', hint: 'Shown in the maintenance check.', autofocus: true };
 
-/** A check that keeps requests away, for what no agent looks after. */
-const closed = (node, checkId, service, text) => ({
+/** Builds the registration of a critical maintenance check, for a node without an agent. */
+const maintenanceCheck = (node, checkId, service, text) => ({
     Node: node.Node,
     Address: node.Address,
     SkipNodeUpdate: true,
@@ -36,78 +36,79 @@ const closed = (node, checkId, service, text) => ({
     },
 });
 
-/** Takes an instance or, without a `service`, a whole node out of service, or puts it back. */
-export async function maintain(page, { node, service, checks, enable }) {
+/** Enables or disables maintenance mode for an instance, or for the whole node if `service` is omitted. */
+export async function setMaintenance(page, { node, service, checks, enable }) {
     const what = service ? service.ID : node.Node;
-    const isOwn = (await own()) === node.Node;
-    if (!isOwn && hasAgent(checks)) return elsewhere(node, service, enable);
+    const isLocal = (await localNodeName()) === node.Node;
+    if (!isLocal && hasAgent(checks)) return showRemoteCommand(node, service, enable);
     const checkId = service ? `_service_maintenance:${service.ID}` : '_node_maintenance';
     const change = ({ reason = '' }) => {
-        if (isOwn) {
-            const place = service ? path`agent/service/maintenance/${service.ID}` : 'agent/maintenance';
-            return put(place, undefined, { query: { enable: String(enable), reason: reason || undefined } });
+        if (isLocal) {
+            const endpoint = service ? path`agent/service/maintenance/${service.ID}` : 'agent/maintenance';
+            return put(endpoint, undefined, { query: { enable: String(enable), reason: reason || undefined } });
         }
         return enable
-            ? put('catalog/register', closed(node, checkId, service?.ID, reason))
+            ? put('catalog/register', maintenanceCheck(node, checkId, service?.ID, reason))
             : put('catalog/deregister', { Node: node.Node, CheckID: checkId });
     };
-    const asked = enable
+    const prompt = enable
         ? {
               title: `Maintenance for ${what}`,
-              text: ['DNS and health queries leave it out until maintenance ends.'],
+              text: ['It is excluded from DNS and health queries until maintenance ends.'],
               fields: [reason],
               action: 'Begin maintenance',
           }
         : {
               title: `End maintenance of ${what}?`,
-              text: ['It gets requests again as soon as its checks pass.'],
+              text: ['It receives requests again as soon as its checks pass.'],
               action: 'End maintenance',
           };
-    if (await confirm({ ...asked, act: change })) done(page, enable ? `${what} is in maintenance` : `${what} is back`);
+    if (await confirm({ ...prompt, act: change }))
+        done(page, enable ? `${what} is in maintenance` : `${what} is out of maintenance`);
 }
 
-/** Only the agent beside a service can do it: the words for that machine. */
-function elsewhere(node, service, enable) {
-    const words = [
+/** Shows the command to run on another node, since only a node's own agent can change its maintenance mode. */
+function showRemoteCommand(node, service, enable) {
+    const args = [
         'tribune maint',
         enable ? '-enable' : '-disable',
         service && `-service=${service.ID}`,
         enable && '-reason="…"',
     ];
     const text = [
-        `The agent of ${node.Node} decides about this. Run there:`,
-        h('p', {}, copied(words.filter(Boolean).join(' '))),
+        `Only the agent on ${node.Node} can change this. Run this command on that node:`,
+        h('p', {}, copyable(args.filter(Boolean).join(' '))),
     ];
     return confirm({ title: enable ? 'Begin maintenance' : 'End maintenance', text, action: 'Close', act: () => {} });
 }
 
 /** Removes an instance from the catalog. */
 export async function deregister(page, { node, service, checks }) {
-    const isOwn = (await own()) === node.Node;
-    const comesBack = !isOwn && isAlive(checks);
+    const isLocal = (await localNodeName()) === node.Node;
+    const comesBack = !isLocal && isAlive(checks);
     const text = [
-        `${service.ID} on ${node.Node} disappears from DNS and from all answers.`,
+        `${service.ID} on ${node.Node} disappears from DNS and from the catalog.`,
         comesBack &&
-            `The agent of ${node.Node} is alive and registers it again within a minute or so. To remove it for good, run there:`,
-        comesBack && h('p', {}, copied(`tribune services deregister -id=${service.ID}`)),
-        isOwn && 'If a file in the configuration of this agent defines it, it comes back with the next reload.',
+            `The agent on ${node.Node} is alive and will register it again within about a minute. To remove it permanently, run this command on that node:`,
+        comesBack && h('p', {}, copyable(`tribune services deregister -id=${service.ID}`)),
+        isLocal && "If it is defined in this agent's configuration files, the next reload registers it again.",
     ];
     const act = () =>
-        isOwn
+        isLocal
             ? put(path`agent/service/deregister/${service.ID}`)
             : put('catalog/deregister', { Node: node.Node, ServiceID: service.ID });
     if (await confirm({ title: `Deregister ${service.ID}?`, text, action: 'Deregister', danger: true, act }))
-        done(page, `${service.ID} is gone`);
+        done(page, `Deregistered ${service.ID}`);
 }
 
-/** Removes a node with all that is registered on it. */
+/** Removes a node and everything registered on it. */
 export async function remove(page, { node, services, checks }) {
     const alive = isAlive(checks);
     const text = [
         services.length
-            ? `Its ${services.length === 1 ? 'instance goes' : `${services.length} instances go`} with it: ${services.join(', ')}.`
+            ? `This also removes its ${services.length === 1 ? 'instance' : `${services.length} instances`}: ${services.join(', ')}.`
             : 'It has no services.',
-        alive && 'Its agent is alive and registers everything again within a minute or so. Stop the agent first.',
+        alive && 'Its agent is alive and will register everything again within about a minute. Stop the agent first.',
     ];
     const act = async () => {
         if (hasAgent(checks)) await put(path`agent/force-leave/${node.Node}`).catch(() => {});
@@ -116,21 +117,21 @@ export async function remove(page, { node, services, checks }) {
     return confirm({ title: `Remove ${node.Node}?`, text, action: 'Remove', danger: true, act });
 }
 
-/** Ends a session: its locks are free then, or their keys deleted, as it was made. */
-export async function endSession(page, session) {
+/** Destroys a session, which releases or deletes its keys depending on its behavior. */
+export async function destroySession(page, session) {
     const text = [
-        session.Behavior === 'delete' ? 'The keys that it holds are deleted.' : 'Its locks become free.',
-        'The program that made it is not told and may go on as if it still had them.',
+        session.Behavior === 'delete' ? 'The keys that it holds are deleted.' : 'Its locks are released.',
+        'The application that owns the session is not notified and may act as if it still held the locks.',
     ];
     const act = () => put(path`session/destroy/${session.ID}`);
     if (
         await confirm({
-            title: `End the session ${session.Name || session.ID}?`,
+            title: `Destroy session ${session.Name || session.ID}?`,
             text,
-            action: 'End the session',
+            action: 'Destroy session',
             danger: true,
             act,
         })
     )
-        done(page, 'The session has ended');
+        done(page, 'Session destroyed');
 }

@@ -1,60 +1,60 @@
-// Requests to the agent's HTTP API, and the token that they carry.
+// Client for the agent's HTTP API, and storage of the ACL token.
 
-/** What the agent said about itself in the head of the page. */
+/** Settings that the agent injected into the page's head. */
 export const settings = JSON.parse(document.querySelector('meta[name=settings]')?.content ?? '{}');
 
-/** Address of the UI, with a slash at the end. The page may be below any path of a proxy. */
+/** The UI's root URL, with a trailing slash. A reverse proxy may serve it under any path. */
 export const root = new URL('.', document.baseURI);
 
 const api = new URL(settings.API ?? '../v1/', root);
 
 /**
- * The address of a path of the API. Browsers take parts that are `.` or `..` for directions, also when their dots are escaped, so a path
- * with a name like that has escaped slashes, which the agent reads as slashes.
+ * Returns the URL of an API path. Browsers normalize `.` and `..` segments even if they are escaped, so in a path with
+ * such a segment the slashes are escaped instead; the agent decodes them.
  */
 export const address = path =>
     new URL(
-        path.replace(/^[^?]*[/]\.{1,2}(?=[/?]|$)[^?]*/, place => place.replaceAll('/', '%2F')),
+        path.replace(/^[^?]*[/]\.{1,2}(?=[/?]|$)[^?]*/, matched => matched.replaceAll('/', '%2F')),
         api,
     );
 
-/** Which datacenter is asked. */
+/** The datacenter that requests go to. */
 export const scope = { datacenter: settings.Datacenter };
 
-/** Writes values into a path: `path`catalog/node/${name}`` */
+/** Template tag that escapes the values in a path: `path`catalog/node/${name}`` */
 export const path = (parts, ...values) => String.raw({ raw: parts }, ...values.map(encodeURIComponent));
 
-/** Why a request brought nothing: `status` is 0 when nobody answered. */
+/** A failed request. `status` is 0 if there was no response. */
 export class Failure extends Error {
     constructor(status, text) {
-        super(text.trim() || `The agent answered with status ${status} and no word about why.`);
+        super(text.trim() || `The agent returned status ${status} with no error message.`);
         this.status = status;
     }
 
-    /** The token is not enough, or is none (any more). */
-    get refused() {
+    /** Whether the token is invalid or lacks permission. */
+    get isDenied() {
         return this.status === 403 || this.status === 401;
     }
 }
 
 const key = `tribune-token ${root.pathname}`;
 
-/** The token of this browser or of this tab alone. It leaves only in a header. */
+/** The ACL token, in local or session storage. It is sent only in a header, never in a URL. */
 export const token = {
     get: () => sessionStorage.getItem(key) ?? localStorage.getItem(key) ?? '',
     set(secret, stay) {
-        token.forget();
+        token.clear();
         (stay ? localStorage : sessionStorage).setItem(key, secret);
     },
-    forget() {
+    clear() {
         sessionStorage.removeItem(key);
         localStorage.removeItem(key);
     },
     /** Calls back when another tab logs in or out. */
-    watch: heard => addEventListener('storage', event => event.key === key && heard()),
+    watch: onChange => addEventListener('storage', event => event.key === key && onChange()),
 };
 
-/** The query of a request: `true` stands alone, nothing is left out. */
+/** Builds a query string. `true` gives a bare name; `false`, `null` and `undefined` are omitted. */
 function query(parameters) {
     const given = Object.entries(parameters).filter(
         ([, value]) => value !== undefined && value !== null && value !== false,
@@ -63,41 +63,40 @@ function query(parameters) {
 }
 
 /**
- * One request. `options`: `method`, `body` (text, bytes, or an object that becomes JSON), `query`, `signal`, `secret` (instead of the token
- * of this browser), `datacenter`. Gives the response, whose status is a good one or in `options.accept`.
+ * Sends a request and returns the response. Throws a `Failure` unless the status is 2xx or in `options.accept`. Other
+ * options: `method`, `body` (a string, bytes, or an object sent as JSON), `query`, `signal`, `secret` (overrides the
+ * stored token) and `datacenter`.
  */
-export async function ask(path, options = {}) {
+export async function request(path, options = {}) {
     const { method = 'GET', body, signal, accept = [], secret = token.get(), datacenter = scope.datacenter } = options;
-    const elsewhere = datacenter !== settings.Datacenter && { dc: datacenter };
-    const parameters = query({ ...options.query, ...elsewhere });
+    const remote = datacenter !== settings.Datacenter && { dc: datacenter };
+    const parameters = query({ ...options.query, ...remote });
     const isObject = body && typeof body === 'object' && !(body instanceof Blob) && !ArrayBuffer.isView(body);
     let response;
     try {
-        response = await fetch(
-            address(parameters ? `${path}${path.includes('?') ? '&' : '?'}${parameters}` : path),
-            {
-                method,
-                signal,
-                body: isObject ? JSON.stringify(body) : body,
-                headers: {
-                    // what no page of another website can say without a question: a proxy may hide from the agent whose page this is
-                    ...(method === 'POST' && { 'Content-Type': 'application/json' }),
-                    ...(secret && { 'X-Consul-Token': secret }),
-                },
-                cache: 'no-store',
-                credentials: 'same-origin',
+        response = await fetch(address(parameters ? `${path}${path.includes('?') ? '&' : '?'}${parameters}` : path), {
+            method,
+            signal,
+            body: isObject ? JSON.stringify(body) : body,
+            headers: {
+                // Passes the agent's CSRF check even if a proxy hides the origin: another site cannot send this
+                // content type without a CORS preflight.
+                ...(method === 'POST' && { 'Content-Type': 'application/json' }),
+                ...(secret && { 'X-Consul-Token': secret }),
             },
-        );
+            cache: 'no-store',
+            credentials: 'same-origin',
+        });
     } catch (error) {
         if (signal?.aborted) throw error;
-        throw new Failure(0, 'The agent does not answer.');
+        throw new Failure(0, 'The agent is not responding.');
     }
     if (response.ok || accept.includes(response.status)) return response;
     throw new Failure(response.status, await response.text());
 }
 
-/** The JSON of one request. */
-export const get = async (path, options) => (await ask(path, options)).json();
+/** Sends a request and parses the JSON response. */
+export const get = async (path, options) => (await request(path, options)).json();
 
-/** A request that changes something. */
-export const put = (path, body, options) => ask(path, { method: 'PUT', body, ...options });
+/** Sends a write request, PUT by default. */
+export const put = (path, body, options) => request(path, { method: 'PUT', body, ...options });

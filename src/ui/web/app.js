@@ -1,50 +1,51 @@
-// From addresses to pages and back.
+// Entry point: client-side routing, history and rendering.
 
-import { recognise } from './account.js';
+import { loadToken } from './account.js';
 import { get, root, scope, token } from './api.js';
 import { frame, title } from './frame.js';
 import { Page } from './page.js';
 import { visit } from './palette.js';
 import { idle } from './parts.js';
-import { files, find, link, load, start } from './routes.js';
+import { files, find, link, load, redirectTarget } from './routes.js';
 import { listen } from './shortcuts.js';
 import { draw } from './view.js';
 
 let page = null;
 let datacenters = [];
 
-/** Redraws the page. What the pointer or the focus is on stays where it is when rows above it come and go by themselves. */
-function redraw(isNews) {
-    const held = isNews && (document.querySelector('main li:focus-within') ?? document.querySelector('main li:hover'));
-    const before = held && held.getBoundingClientRect().top;
+/** Renders the page. On a live update, scrolls so that the hovered or focused row stays in place. */
+function redraw(isUpdate) {
+    const anchorRow =
+        isUpdate && (document.querySelector('main li:focus-within') ?? document.querySelector('main li:hover'));
+    const before = anchorRow && anchorRow.getBoundingClientRect().top;
     draw(document.body, frame({ page, datacenters, go, changed }));
-    document.title = [page.code?.sign?.(page), title(page), page.datacenter, 'Tribune'].filter(Boolean).join(' · ');
-    if (held?.isConnected) scrollBy(0, held.getBoundingClientRect().top - before);
+    document.title = [page.code?.badge?.(page), title(page), page.datacenter, 'Tribune'].filter(Boolean).join(' · ');
+    if (anchorRow?.isConnected) scrollBy(0, anchorRow.getBoundingClientRect().top - before);
 }
 
-/** Another token sees another world. */
+/** Reloads the page's data after the token has changed. */
 async function changed() {
-    await recognise();
-    page.renew();
+    await loadToken();
+    page.reset();
 }
 
-/** Code that could not be fetched because the agent is away. */
-const unread = {
+/** Placeholder view for when a view's module cannot be fetched. */
+const unavailableView = {
     title: () => 'Not loaded',
-    show: () => 'The agent does not answer, and this page was never open before. Load it again in a moment.',
+    show: () => 'This page could not be loaded because the agent is not responding. Reload it in a moment.',
 };
 
-let opened = 0;
+let navigations = 0;
 
-/** Shows the page of the current address. */
+/** Shows the page for the current URL. */
 async function show() {
-    const turn = ++opened;
-    const address = start(new URL(location));
+    const navigation = ++navigations;
+    const address = redirectTarget(new URL(location));
     if (address) history.replaceState(history.state, '', address);
     const found = find(new URL(location));
-    const code = found.file && (await load(found.file).catch(() => unread));
-    // somebody was quicker than the network
-    if (turn !== opened) return;
+    const code = found.file && (await load(found.file).catch(() => unavailableView));
+    // A newer navigation started while the module was loading.
+    if (navigation !== navigations) return;
     page?.stop();
     scope.datacenter = found.datacenter;
     page = new Page(found, code, { redraw, go });
@@ -52,14 +53,14 @@ async function show() {
     if (code) visit(title(page), location.pathname + location.search);
 }
 
-/** The page before; from a bookmark the one above. */
+/** Goes back in history, or to the parent page if there is no history. */
 function back() {
     if (history.state?.depth) return history.back();
     const above = location.pathname.replace(/[^/]+[/]?$/, '');
     if (above.length > link``.length) go(above.replace(/[/]$/, ''));
 }
 
-/** Opens an address of ours, in the place of the current one if that was only the way to it. */
+/** Navigates to an internal URL. With `instead`, replaces the current history entry. */
 async function go(address, instead) {
     const depth = history.state?.depth ?? 0;
     if (instead) {
@@ -70,12 +71,12 @@ async function go(address, instead) {
     }
     await show();
     scrollTo(0, 0);
-    // who reads by ear begins at the new page, not at the menu
+    // Move focus so that screen readers start at the new content, not at the menu.
     if (!document.activeElement?.closest('main, dialog')) document.getElementById('content').focus();
 }
 
-/** Links to other pages of ours need no loading. */
-function follow(event) {
+/** Handles clicks on internal links without a page load. */
+function onLinkClick(event) {
     const anchor = event.target.closest?.('a[href]');
     const isPlain = event.button === 0 && !event.metaKey && !event.ctrlKey && !event.shiftKey && !event.altKey;
     if (event.defaultPrevented || !isPlain || !anchor || anchor.target || anchor.download) return;
@@ -86,7 +87,7 @@ function follow(event) {
 
 async function open() {
     history.scrollRestoration = 'manual';
-    addEventListener('click', follow);
+    addEventListener('click', onLinkClick);
     addEventListener('popstate', async event => {
         await show();
         scrollTo(0, event.state?.scroll ?? 0);
@@ -94,9 +95,9 @@ async function open() {
     token.watch(changed);
     listen({ go, back });
     await show();
-    [datacenters] = await Promise.all([get('catalog/datacenters').catch(() => []), recognise()]);
+    [datacenters] = await Promise.all([get('catalog/datacenters').catch(() => []), loadToken()]);
     page.redraw();
-    // pages open while the agent is away when they are here already
+    // Preload all views, so that navigation still works while the agent is unreachable.
     idle(() => files.forEach(file => load(file).catch(() => {})));
 }
 

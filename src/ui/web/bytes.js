@@ -1,9 +1,9 @@
-// Values are bytes. Only what is text in every byte is shown and edited as text.
+// Helpers for KV values, which are bytes. A value is shown and edited as text only if that is lossless.
 
-/** Bytes of the API's base64; an empty value is `null` there. */
+/** Decodes base64 from the API, where an empty value is `null`. */
 export const fromBase64 = text => Uint8Array.from(atob(text ?? ''), character => character.charCodeAt(0));
 
-/** Base64 of some bytes. */
+/** Encodes bytes as base64. */
 export function toBase64(bytes) {
     let text = '';
     for (let at = 0; at < bytes.length; at += 8192) text += String.fromCharCode(...bytes.subarray(at, at + 8192));
@@ -12,7 +12,9 @@ export function toBase64(bytes) {
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** The text that some bytes are, or `null`. Characters that a text field would not keep make them binary. */
+/**
+ * Decodes UTF-8. Returns `null` if the bytes are invalid or contain control characters that a text field would drop.
+ */
 export function asText(bytes) {
     try {
         const text = decoder.decode(bytes);
@@ -30,8 +32,8 @@ const isJson = text => {
     }
 };
 
-/** What a text is written in, as far as one can tell. */
-export function language(text) {
+/** Guesses the format of a value. */
+export function detectFormat(text) {
     if (text === null) return 'binary';
     if (isJson(text)) return 'JSON';
     const lines = text.split('\n').filter(line => line.trim() && !line.startsWith('#'));
@@ -39,8 +41,8 @@ export function language(text) {
     return lines.length > 1 && yaml.length > lines.length * 0.7 ? 'YAML' : 'text';
 }
 
-/** JSON with a line for each value. Only spaces between the values change: numbers and texts stay as they are written. */
-export function spread(json) {
+/** Pretty-prints JSON by changing only whitespace, so that numbers and strings stay exactly as written. */
+export function formatJson(json) {
     const tokens = json.match(/"(?:[^"\\]|\\.)*"|[[\]{},:]|[^\s[\]{},:"]+/g) ?? [];
     let depth = 0;
     const line = () => `\n${'  '.repeat(depth)}`;
@@ -54,8 +56,8 @@ export function spread(json) {
         .join('');
 }
 
-/** Rows of 16 bytes: place, numbers, characters. */
-export function hex(bytes) {
+/** Formats a hex dump with 16 bytes per row. */
+export function hexDump(bytes) {
     const rows = [];
     for (let at = 0; at < bytes.length; at += 16) {
         const row = [...bytes.subarray(at, at + 16)];
@@ -66,7 +68,7 @@ export function hex(bytes) {
     return rows.join('\n');
 }
 
-/** Hands a file to the person. */
+/** Saves `content` as a file download. */
 export function download(name, content, type = 'application/octet-stream') {
     const url = URL.createObjectURL(content instanceof Blob ? content : new Blob([content], { type }));
     const anchor = Object.assign(document.createElement('a'), { href: url, download: name });

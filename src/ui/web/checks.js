@@ -1,35 +1,35 @@
-// Checks as people read them: what is wrong, in the words of the check, whole.
+// Renders health checks with their full output.
 
 import { checkState, firstLine } from './health.js';
 import { ago, clock, icon, states } from './parts.js';
 import { h } from './view.js';
 
 const kind = check =>
-    [check.ServiceID ? '' : 'of the node', check.Type, check.Interval && `every ${check.Interval}`]
+    [check.ServiceID ? '' : 'node check', check.Type, check.Interval && `every ${check.Interval}`]
         .filter(Boolean)
         .join(', ');
 
-/** When it came into its state, where the servers know. */
+/** Renders the time of the last status change, if known. */
 export const since = time =>
     time && h('span.quiet', { title: new Date(time).toString() }, `since ${clock(time)}, ${ago(time)}`);
 
 /**
- * Checks with the times at which they came into their states: `times` is the answer of `internal/ui/since`, of which old servers know
- * nothing.
+ * Adds the time of the last status change to each check. `times` is the response of `internal/ui/since`, which older
+ * servers do not support.
  */
-export function dated(all, times) {
+export function withSince(all, times) {
     if (!Array.isArray(times)) return all;
-    if (!known.has(times)) {
-        known.set(times, new Map(times.map(({ Node, CheckID, Since }) => [`${Node} ${CheckID}`, Since])));
+    if (!sinceCache.has(times)) {
+        sinceCache.set(times, new Map(times.map(({ Node, CheckID, Since }) => [`${Node} ${CheckID}`, Since])));
     }
-    const found = known.get(times);
+    const found = sinceCache.get(times);
     return all.map(check => ({ ...check, Since: found.get(`${check.Node} ${check.CheckID}`) }));
 }
 
-/** Times by check: read once for any number of drawings. */
-const known = new WeakMap();
+/** Lookup table for each `times` response, cached across renders. */
+const sinceCache = new WeakMap();
 
-/** A list of checks with their outputs. */
+/** Renders a list of checks with their output. */
 export function checks(all) {
     if (!all.length) return null;
     const row = check => {
@@ -44,7 +44,7 @@ export function checks(all) {
                     'span.name',
                     {},
                     icon(name),
-                    h('span.unseen', {}, `${states[name]}: `),
+                    h('span.sr-only', {}, `${states[name]}: `),
                     ' ',
                     check.Name || check.CheckID,
                 ),
@@ -58,8 +58,8 @@ export function checks(all) {
     return h('ul.checks', {}, all.map(row));
 }
 
-/** The same in a line each, for the rows of a list. */
-export const reasons = all =>
+/** Renders one line per check, for list rows. */
+export const checkSummaries = all =>
     all.map(check =>
         h(
             `p.reason.${checkState(check)}`,

@@ -1,28 +1,28 @@
-// Keys as places: the folders above a key, and the addresses of both.
+// Breadcrumbs and URLs for KV keys and prefixes.
 
 import { keyPath } from './kv.js';
 import { link } from './routes.js';
 import { h } from './view.js';
 
-/** Address of the page of a key, or of a folder when it ends with a slash. */
+/** Returns the page URL of a key, or of a prefix if it ends with a slash. */
 export function keyLink(key) {
     const path = keyPath(key);
     return path === encodeURIComponent(key) ? link`kv/${key}` : link`kv/` + path;
 }
 
-/** The folder that a key is in; empty for the topmost. */
-export const folderOf = key => (key.length < 2 ? '' : key.slice(0, key.lastIndexOf('/', key.length - 2) + 1));
+/** Returns the prefix that contains a key; empty at the root. */
+export const parentPrefix = key => (key.length < 2 ? '' : key.slice(0, key.lastIndexOf('/', key.length - 2) + 1));
 
-/** The last part of a key. */
-export const lastPart = key => key.slice(folderOf(key).length);
+/** Returns the last segment of a key. */
+export const lastPart = key => key.slice(parentPrefix(key).length);
 
-/** Links to the folders above. */
+/** Renders links to a key's parent prefixes. */
 export function crumbs(key) {
-    const folders = [];
-    for (let folder = folderOf(key); folder; folder = folderOf(folder)) folders.unshift(folder);
-    const part = folder => [
-        h('span', { key: `${folder} ` }, '/'),
-        h('a', { key: folder, href: keyLink(folder) }, lastPart(folder).slice(0, -1) || '(empty)'),
+    const prefixes = [];
+    for (let prefix = parentPrefix(key); prefix; prefix = parentPrefix(prefix)) prefixes.unshift(prefix);
+    const part = prefix => [
+        h('span', { key: `${prefix} ` }, '/'),
+        h('a', { key: prefix, href: keyLink(prefix) }, lastPart(prefix).slice(0, -1) || '(empty)'),
     ];
-    return h('nav.crumbs', { 'aria-label': 'Folders' }, h('a', { href: link`kv` }, 'Keys'), folders.flatMap(part));
+    return h('nav.crumbs', { 'aria-label': 'Breadcrumb' }, h('a', { href: link`kv` }, 'Keys'), prefixes.flatMap(part));
 }

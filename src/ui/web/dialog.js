@@ -1,11 +1,9 @@
-// Questions before things happen. The browser's own dialog keeps the focus in it, Esc closes it, and the focus goes back where it was.
+// Modal dialogs. The native `<dialog>` element traps focus, closes on Esc and restores focus afterwards.
 
 import { draw, h } from './view.js';
 import { icon } from './parts.js';
 
-/**
- * Opens a dialog and waits until it is closed. `show({ close, redraw, state })` gives the elements; the promise has what `close` was given.
- */
+/** Opens a dialog that `show({ close, redraw, state })` renders. Resolves to the value passed to `close`. */
 export function dialog(name, label, show) {
     return new Promise(done => {
         const node = document.createElement('dialog');
@@ -22,11 +20,11 @@ export function dialog(name, label, show) {
 }
 
 /**
- * Asks before `act(values)` does something, and stays open with the reason when it fails. `text` are paragraphs, `fields` rows of
- * `{ name, label, value, hint, required }`. True when it was done.
+ * Opens a confirmation dialog that runs `act(values)`, and stays open with the error if that fails. `text` is a list of
+ * paragraphs, and `fields` a list of `{ name, label, value, hint, required }`. Resolves to true on success.
  */
 export function confirm({ title, text = [], fields = [], action, danger, act }) {
-    return dialog('question', title, context => {
+    return dialog('prompt', title, context => {
         const { state, close, redraw } = context;
         const submit = async event => {
             event.preventDefault();
@@ -51,19 +49,15 @@ export function confirm({ title, text = [], fields = [], action, danger, act }) 
             h(
                 'div.buttons',
                 {},
-                h(
-                    danger ? 'button.danger' : 'button.main',
-                    { disabled: state.busy },
-                    state.busy ? 'One moment…' : action,
-                ),
-                // who presses Enter once too often has lost nothing
+                h(danger ? 'button.danger' : 'button.main', { disabled: state.busy }, state.busy ? 'Working…' : action),
+                // Focus Cancel for destructive actions, so that an extra Enter is harmless.
                 h('button', { type: 'button', autofocus: danger, onclick: () => close(false) }, 'Cancel'),
             ),
         );
     });
 }
 
-/** A field with its label above it and a word of help below. */
+/** Renders a form field with a label and an optional hint. */
 export function field({ name, label, value = '', hint, area, ...rest }) {
     const attributes = {
         id: `field-${name}`,

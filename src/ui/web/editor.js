@@ -1,40 +1,40 @@
-// Changing the text of a key. A draft outlives the page that it was written on; who else writes in the meantime is not overwritten.
+// The KV value editor. Drafts survive navigation, and saving uses check-and-set so that concurrent writes are not lost.
 
 import { scope } from './api.js';
-import { asText, fromBase64, language } from './bytes.js';
-import { differences, withEnds } from './diff.js';
+import { asText, fromBase64, detectFormat } from './bytes.js';
+import { differences, restoreLineEndings } from './diff.js';
 import { save } from './kv.js';
-import { icon, say } from './parts.js';
+import { icon, toast } from './parts.js';
 import { h } from './view.js';
 
-/** `{ base, text, index, flags }` by datacenter and key. */
+/** Drafts, as `{ base, text, index, flags }`, by datacenter and key. */
 const drafts = new Map();
 const id = key => `${scope.datacenter} ${key}`;
 
 export const isEdited = key => drafts.has(id(key));
 
-/** Text fields know one kind of line end. */
-const plain = text => text.replace(/\r\n?/g, '\n');
+/** Normalizes line endings as a text field does. */
+const normalizeEndings = text => text.replace(/\r\n?/g, '\n');
 
-const isChanged = draft => draft.text !== plain(draft.base);
+const isChanged = draft => draft.text !== normalizeEndings(draft.base);
 
-/** Something was typed that is stored nowhere. */
+/** Returns whether any draft has unsaved changes. */
 export const hasDrafts = () => [...drafts.values()].some(isChanged);
 
-/** Begins to change a key. */
+/** Starts a draft for a key. */
 export function edit(key, { ModifyIndex: index, Flags: flags }, base) {
-    drafts.set(id(key), { base, text: plain(base), index, flags });
+    drafts.set(id(key), { base, text: normalizeEndings(base), index, flags });
 }
 
-/** Lines that come and go. */
-export function difference(before, after, label) {
+/** Renders a diff. */
+export function diffView(before, after, label) {
     const rows = differences(before, after);
-    const words = { '+': 'added: ', '-': 'removed: ' };
+    const labels = { '+': 'added: ', '-': 'removed: ' };
     const row = ([sign, text], at) =>
         h(
             sign === '+' ? 'ins' : sign === '-' ? 'del' : 'span',
             { key: at },
-            h('span.unseen', {}, words[sign]),
+            h('span.sr-only', {}, labels[sign]),
             h('i', { 'aria-hidden': 'true' }, `${sign} `),
             text,
             '\n',
@@ -42,35 +42,35 @@ export function difference(before, after, label) {
     return h('pre.difference', { 'aria-label': label }, rows.map(row));
 }
 
-/** The form for the draft of a key; `entry` is what is stored now, if it still is. */
+/** Renders the editor for a key's draft. `entry` is the stored entry, if it still exists. */
 export function editor(page, key, entry) {
     const draft = drafts.get(id(key));
     const stored = entry ? asText(fromBase64(entry.Value)) : null;
-    // a lock that was taken or released changes the index and not the value
+    // Acquiring or releasing a lock changes the index but not the value.
     if (entry && stored === draft.base) draft.index = entry.ModifyIndex;
     const isBehind = draft.index !== (entry?.ModifyIndex ?? 0);
-    const text = withEnds(draft.base, draft.text);
+    const text = restoreLineEndings(draft.base, draft.text);
     const end = () => (drafts.delete(id(key)), page.redraw());
     const submit = async event => {
         event.preventDefault();
-        // what stands in the field now: the last words may be younger than this drawing
+        // Read the draft again, since it may have changed after this render.
         const typed = draft.text;
-        const sent = withEnds(draft.base, typed);
+        const sent = restoreLineEndings(draft.base, typed);
         const isDone = await attempt(page, () => save(key, new TextEncoder().encode(sent), draft));
         if (isDone) {
             if (draft.text === typed) drafts.delete(id(key));
             else draft.base = sent;
-            say('Saved');
+            toast('Saved');
         } else if (isDone === false) {
-            page.state.failure = 'Nothing is saved: somebody else was quicker.';
+            page.state.failure = 'Not saved: the key was modified concurrently.';
         }
-        page.again();
+        page.refresh();
     };
     const type = event => {
         const before = isChanged(draft);
         draft.text = event.target.value;
         clearTimeout(draft.timer);
-        // the buttons follow at once, the difference when the hands rest
+        // Update the buttons immediately, but debounce the diff.
         if (isChanged(draft) !== before) page.redraw();
         else draft.timer = setTimeout(page.redraw, 150);
     };
@@ -85,10 +85,10 @@ export function editor(page, key, entry) {
             oninput: type,
             spellcheck: 'false',
             rows: Math.min(30, draft.text.split('\n').length + 2),
-            made: node => setTimeout(() => node.focus()),
+            mounted: node => setTimeout(() => node.focus()),
         }),
-        broken(draft.base, text),
-        text !== draft.base && [h('h2', {}, 'What changes'), difference(draft.base, text, 'What changes')],
+        jsonWarning(draft.base, text),
+        text !== draft.base && [h('h2', {}, 'Changes'), diffView(draft.base, text, 'Changes')],
         page.state.failure && h('p.notice', { role: 'alert' }, icon('critical'), ' ', page.state.failure),
         h(
             'div.buttons',
@@ -99,7 +99,7 @@ export function editor(page, key, entry) {
     );
 }
 
-/** Runs a change; its failure is shown in the form. */
+/** Runs `change` and shows any error in the form. Returns `null` on failure. */
 export async function attempt(page, change) {
     page.state.failure = null;
     try {
@@ -111,9 +111,9 @@ export async function attempt(page, change) {
     }
 }
 
-/** What was JSON is probably meant to stay so. */
-function broken(before, after) {
-    if (language(before) !== 'JSON') return null;
+/** Warns if a value that was valid JSON no longer is. */
+function jsonWarning(before, after) {
+    if (detectFormat(before) !== 'JSON') return null;
     try {
         JSON.parse(after);
         return null;
@@ -122,12 +122,12 @@ function broken(before, after) {
             'p.notice.warning',
             { role: 'status' },
             icon('warning'),
-            ` This is no JSON any more: ${error.message}`,
+            ` This is no longer valid JSON: ${error.message}`,
         );
     }
 }
 
-/** Somebody else has written since. */
+/** Renders the notice for a concurrent modification. */
 function conflict(page, draft, entry, stored, end) {
     const keep = () => {
         Object.assign(draft, {
@@ -138,21 +138,21 @@ function conflict(page, draft, entry, stored, end) {
         page.redraw();
     };
     const what = entry
-        ? 'Somebody has changed this key since you began.'
-        : 'Somebody has deleted this key since you began.';
+        ? 'This key was modified while you were editing.'
+        : 'This key was deleted while you were editing.';
     return h(
         'div.notice.conflict',
         { role: 'alert' },
-        h('p', {}, icon('warning'), ` ${what} Your text is still here.`),
+        h('p', {}, icon('warning'), ` ${what} Your draft is preserved.`),
         entry &&
             (stored === null
-                ? h('p', {}, 'It is binary now.')
-                : difference(draft.base, stored, 'What somebody else changed')),
+                ? h('p', {}, 'The stored value is now binary.')
+                : diffView(draft.base, stored, 'Concurrent changes')),
         h(
             'div.buttons',
             {},
-            h('button', { type: 'button', onclick: keep }, entry ? 'Go on with mine' : 'Create it again with mine'),
-            h('button', { type: 'button', onclick: end }, entry ? 'Take theirs' : 'Give mine up'),
+            h('button', { type: 'button', onclick: keep }, entry ? 'Keep my draft' : 'Recreate from my draft'),
+            h('button', { type: 'button', onclick: end }, entry ? 'Use the stored value' : 'Discard my draft'),
         ),
     );
 }

@@ -1,4 +1,4 @@
-// What is around every page: the menu above it, and what is said when it is not what it should be.
+// The frame around every page: header, navigation, and error and login states.
 
 import { account, form } from './account.js';
 import { root, settings, token } from './api.js';
@@ -7,13 +7,13 @@ import { palette } from './palette.js';
 import { link, menu } from './routes.js';
 import { h } from './view.js';
 
-/** Name of a page, for headings and the window. */
-export const title = page => page.code?.title(page.place) ?? 'No such page';
+/** Returns a page's name, for its heading and the window title. */
+export const title = page => page.code?.title(page.params) ?? 'Page not found';
 
-/** Everything on the screen. `go` opens an address, `changed` is called for another token. */
+/** Renders the whole screen. `go` navigates to a URL, and `changed` is called when the token changes. */
 export function frame({ page, datacenters, go, changed }) {
     return [
-        h('a.skip', { href: '#content', onclick: skip }, 'Skip to the content'),
+        h('a.skip', { href: '#content', onclick: skip }, 'Skip to content'),
         h(
             'header',
             {},
@@ -52,54 +52,55 @@ function navigation(page) {
     return h('nav', { 'aria-label': 'Pages' }, menu.map(item));
 }
 
-/** On small screens it is the menu as well: without a word it lists all pages. */
+/** Renders the search button. On small screens it doubles as the menu, since an empty search lists all pages. */
 function search(go) {
     const name = 'Search everything, all pages';
-    const words = [icon('menu'), icon('search'), h('span', {}, 'Search'), ' ', h('kbd', {}, 'Ctrl K')];
-    return h('button.search', { onclick: () => palette(go), title: name }, ...words);
+    const children = [icon('menu'), icon('search'), h('span', {}, 'Search'), ' ', h('kbd', {}, 'Ctrl K')];
+    return h('button.search', { onclick: () => palette(go), title: name }, ...children);
 }
 
-function notice({ failure, heard, isLeaderless }) {
+function notice({ failure, lastContact, isLeaderless }) {
     if (isLeaderless && !failure) {
-        const what = ' No server leads: nothing can be written, and what you see may be old.';
+        const what = ' No cluster leader: writes will fail, and the data shown may be stale.';
         return h('p.notice', { role: 'alert' }, icon('critical'), what);
     }
-    if (!failure || failure.refused) return null;
-    const old = heard && ` No answer since ${clock(heard)}: what you see is old.`;
-    return h('p.notice', { role: 'alert' }, icon('critical'), ' ', failure.message, old, ' Trying again.');
+    if (!failure || failure.isDenied) return null;
+    const old = lastContact && ` No response since ${clock(lastContact)}: the data shown is stale.`;
+    return h('p.notice', { role: 'alert' }, icon('critical'), ' ', failure.message, old, ' Retrying.');
 }
 
 function content(page, changed) {
-    if (!page.code) return lost();
-    if (page.failure?.refused) return refused(page, changed);
-    if (!page.code.live || page.data !== undefined) return isShut(page) ? shut(page, changed) : page.code.show(page);
-    // most answers come before a word about waiting could be read
-    return [h('h1', {}, title(page)), !page.failure && h('p.waiting', {}, 'Reading…')];
+    if (!page.code) return notFound();
+    if (page.failure?.isDenied) return denied(page, changed);
+    if (!page.code.live || page.data !== undefined)
+        return needsLogin(page) ? loginPrompt(page, changed) : page.code.show(page);
+    // CSS delays this message, because most responses arrive before it could be read.
+    return [h('h1', {}, title(page)), !page.failure && h('p.waiting', {}, 'Loading…')];
 }
 
-/** Who is not logged in sees nothing, which is not the same as that there is nothing. */
-const isShut = page =>
+/** Returns whether a page is probably empty only because the user is not logged in. */
+const needsLogin = page =>
     settings.ACLsEnabled && !token.get() && !page.may.write && (page.code.isEmpty?.(page.data) ?? false);
 
-const shut = (page, changed) => [
+const loginPrompt = (page, changed) => [
     h('h1', {}, title(page)),
-    h('p', {}, 'You are not logged in, so there is nothing to see here.'),
+    h('p', {}, 'You are not logged in. Log in to see this page.'),
     form(page, changed),
 ];
 
-/** A wrong or an old token is no dead end, and what is missing has a name. */
-function refused(page, changed) {
+/** Explains why access was denied and offers the login form. */
+function denied(page, changed) {
     const heading = h('h1', {}, title(page));
     if (!settings.ACLsEnabled) {
-        return [heading, h('p', {}, 'Access control is switched off: everybody may do everything.')];
+        return [heading, h('p', {}, 'ACLs are disabled, so all operations are allowed.')];
     }
     const { message } = page.failure;
     const isUnknown = /(^|: )ACL not found/.test(message);
-    const why = isUnknown ? 'Your token is not valid any more: it has expired, or somebody deleted it.' : message;
+    const why = isUnknown ? 'Your token is no longer valid: it has expired or was deleted.' : message;
     return [heading, h('p', {}, why), form(page, changed)];
 }
 
-function lost() {
-    const way = h('a', { href: link`services` }, 'All services');
-    return [h('h1', {}, 'No such page'), h('p', {}, 'This address leads nowhere. ', way)];
+function notFound() {
+    const homeLink = h('a', { href: link`services` }, 'All services');
+    return [h('h1', {}, 'Page not found'), h('p', {}, 'There is no page at this URL. ', homeLink)];
 }

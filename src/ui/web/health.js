@@ -1,39 +1,39 @@
-// What checks mean for the instance, node or service that has them. Each page says the same.
+// Aggregates check statuses into the health of an instance, node or service, consistently across pages.
 
-/** Worst first, as everywhere on the screen. */
+/** States in display order, worst first. */
 const order = ['critical', 'warning', 'maintenance', 'passing', 'none'];
 
 const maintenance = /^_(node|service)_maintenance/;
 
-/** State of one check. */
+/** Returns a check's state. */
 export const checkState = check => (maintenance.test(check.CheckID) ? 'maintenance' : check.Status);
 
-/** The worst state of some checks. Maintenance explains the rest: somebody is at work there. */
-export function worst(checks) {
+/** Returns the worst state of the checks. Maintenance takes precedence, since it explains other failures. */
+export function worstState(checks) {
     const found = new Set(checks.map(checkState));
     return found.has('maintenance') ? 'maintenance' : (order.find(name => found.has(name)) ?? 'none');
 }
 
-/** Checks that are not passing, worst first. */
+/** Returns the checks that are not passing, worst first. */
 export const failing = checks =>
     sorted(
         checks.filter(check => check.Status !== 'passing'),
         checkState,
     );
 
-/** By state, then by name. */
+/** Sorts by state, then by name. */
 export function sorted(items, state, name = item => item.Name) {
     const rank = item => order.indexOf(state(item));
     return [...items].sort((a, b) => rank(a) - rank(b) || (name(a) < name(b) ? -1 : 1));
 }
 
-/** How many of some instances get requests: those that warn do. */
+/** Counts the instances that receive traffic, which includes those with warnings. */
 export const healthy = states => states.filter(state => state !== 'critical' && state !== 'maintenance').length;
 
-/** `2 of 3 healthy`, and `3 healthy` when there is nothing to tell. */
-export const share = (good, all) => (good === all ? `${all} healthy` : `${good} of ${all} healthy`);
+/** Formats `2 of 3 healthy`, or `3 healthy` if all are. */
+export const healthyLabel = (good, all) => (good === all ? `${all} healthy` : `${good} of ${all} healthy`);
 
-/** The line of an output that says most: the first with words in it. */
+/** Returns the first line of a check's output that contains a word character. */
 export const firstLine = output =>
     output
         .split('\n')

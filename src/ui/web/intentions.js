@@ -1,4 +1,4 @@
-// Who may call whom: intentions in words, and which one decides about a call.
+// Describes intentions as sentences, and finds the intention that applies to a connection.
 
 import { get, path } from './api.js';
 import { attempt } from './editor.js';
@@ -7,31 +7,31 @@ import { conditions, tokens } from './requests.js';
 import { link } from './routes.js';
 import { h } from './view.js';
 
-/** The caller as the API names it: services of other clusters have `peer:CLUSTER/` before their name. */
-export const callerOf = ({ SourceName: name, SourcePeer: peer }) => (peer ? `peer:${peer}/${name}` : name);
+/** Returns the source as the API names it, with a `peer:CLUSTER/` prefix for a peered service. */
+export const sourceOf = ({ SourceName: name, SourcePeer: peer }) => (peer ? `peer:${peer}/${name}` : name);
 
-/** `allow`, `deny`, or `some` when it depends on the request. */
+/** Returns `allow`, `deny`, or `some` for an intention with L7 permissions. */
 export const effectOf = ({ Action, Permissions }) => (Permissions?.length ? 'some' : Action);
 
-const signs = { allow: 'passing', deny: 'cross', some: 'menu' };
+const icons = { allow: 'passing', deny: 'cross', some: 'menu' };
 const verbs = { allow: 'may call', deny: 'may not call', some: 'may send some requests to' };
 
-/** What an intention says. More exact ones win, so the others are about the rest. */
-export function sentence(intention) {
+/** Describes an intention. More specific intentions take precedence, so a wildcard reads as "other" services. */
+export function describeIntention(intention) {
     const { SourceName: name, SourcePeer: peer, DestinationName: called } = intention;
     const effect = effectOf(intention);
     if (name === '*' && called === '*' && !peer)
         return `All other calls are ${effect === 'allow' ? 'allowed' : 'denied'}`;
-    const isNobody = name === '*' && effect === 'deny';
-    const who = isNobody ? 'Nobody else' : name === '*' ? 'Everybody else' : name;
-    const whom = called === '*' ? 'any other service' : called;
-    return `${who}${peer ? ` of the cluster ${peer}` : ''} ${verbs[isNobody ? 'allow' : effect]} ${whom}`;
+    const isDenyAll = name === '*' && effect === 'deny';
+    const sourceText = isDenyAll ? 'No other service' : name === '*' ? 'Any other service' : name;
+    const destinationText = called === '*' ? 'any other service' : called;
+    return `${sourceText}${peer ? ` in peer ${peer}` : ''} ${verbs[isDenyAll ? 'allow' : effect]} ${destinationText}`;
 }
 
-/** Address of the page of an intention. */
-export const place = one => link`intentions/${callerOf(one)}/${one.DestinationName}`;
+/** Returns the URL of an intention's page. */
+export const intentionLink = one => link`intentions/${sourceOf(one)}/${one.DestinationName}`;
 
-/** Permissions in the order in which they are tried. */
+/** Renders L7 permissions in evaluation order. */
 export const permissions = all =>
     h(
         'ol.permissions',
@@ -46,40 +46,42 @@ export const permissions = all =>
         ),
     );
 
-/** A row of a list of intentions. */
+/** Renders an intention as a list row. */
 export const row = one => {
     const effect = effectOf(one);
     return h(
         'div.line',
         {},
-        icon(signs[effect]),
-        h('a.name', { href: place(one) }, sentence(one)),
+        icon(icons[effect]),
+        h('a.name', { href: intentionLink(one) }, describeIntention(one)),
         h('span.quiet', {}, one.Description),
         h('span.quiet', {}, `precedence ${one.Precedence}`),
         effect === 'some' && permissions(one.Permissions),
     );
 };
 
-/** Tells intentions apart. */
-export const key = one => `${callerOf(one)} ${one.DestinationName}`;
+/** Returns an intention's unique list key. */
+export const key = one => `${sourceOf(one)} ${one.DestinationName}`;
 
-/** What happens to a call that no intention is about. No service has such a name. */
+/** Query for the default intention policy. It uses a name that no service has. */
 export const fallback = 'connect/intentions/check?source=-&destination=-';
 
-/** The same in words, unless `all` leave no such call. `answer` is that of `fallback`. */
-export function rest(all, answer, isAnyDestination) {
+/**
+ * Describes the default policy, unless a wildcard in `all` covers everything. `response` is the result of `fallback`.
+ */
+export function defaultPolicyNote(all, response, isAnyDestination) {
     const isComplete = all.some(
         one => one.SourceName === '*' && !one.SourcePeer && (!isAnyDestination || one.DestinationName === '*'),
     );
-    if (isComplete || typeof answer?.Allowed !== 'boolean') return null;
-    return h('p.quiet', {}, `Calls that none of them is about are ${answer.Allowed ? 'allowed' : 'denied'}.`);
+    if (isComplete || typeof response?.Allowed !== 'boolean') return null;
+    return h('p.quiet', {}, `Calls that match no intention are ${response.Allowed ? 'allowed' : 'denied'}.`);
 }
 
-/** What the API found for a name; nothing when it refused. */
-export const matched = (answer, name) => (Array.isArray(answer?.[name]) ? answer[name] : []);
+/** Returns the intentions that matched `name`, or none if the request failed. */
+export const matched = (response, name) => (Array.isArray(response?.[name]) ? response[name] : []);
 
-/** The first of some intentions, the most exact first, that is about a caller. */
-export const deciding = (all, caller) =>
+/** Returns the first intention that matches a source. `all` must be sorted by precedence. */
+export const firstMatch = (all, caller) =>
     all.find(one => !one.SourcePeer && (one.SourceName === '*' || one.SourceName === caller));
 
 async function decide(source, destination) {
@@ -87,10 +89,10 @@ async function decide(source, destination) {
         get(path`connect/intentions/check?source=${source}&destination=${destination}`),
         get(path`connect/intentions/match?by=destination&name=${destination}`),
     ]);
-    return { source, destination, isAllowed: Allowed, decides: deciding(matched(found, destination), source) };
+    return { source, destination, isAllowed: Allowed, decides: firstMatch(matched(found, destination), source) };
 }
 
-function answer({ source, destination, isAllowed, decides }) {
+function checkResult({ source, destination, isAllowed, decides }) {
     const isMixed = decides && effectOf(decides) === 'some';
     const call = isAllowed ? `Yes, ${source} may call ${destination}.` : `No, ${source} may not call ${destination}.`;
     return h(
@@ -104,50 +106,50 @@ function answer({ source, destination, isAllowed, decides }) {
             h('b', {}, isMixed ? 'It depends on the request.' : call),
             ' ',
             decides
-                ? ['What decides: ', h('a', { href: place(decides) }, sentence(decides))]
-                : 'No intention is about them, so the default decides.',
+                ? ['Matching intention: ', h('a', { href: intentionLink(decides) }, describeIntention(decides))]
+                : 'No intention matches, so the default policy applies.',
         ),
         isMixed && permissions(decides.Permissions),
     );
 }
 
-/** What fields for names of services have in common; `known` gives them something to choose from. */
-export const named = { list: 'services', required: true, spellcheck: 'false', autocomplete: 'off' };
+/** Attributes of service name inputs. `serviceOptions` renders their suggestions. */
+export const serviceInput = { list: 'services', required: true, spellcheck: 'false', autocomplete: 'off' };
 
-/** Names that are proposed: the browser looks through all of them at each key. */
-const PROPOSED = 1000;
+/** Maximum number of suggestions, since the browser scans all of them on every keystroke. */
+const MAX_SUGGESTIONS = 1000;
 
-/** Names of services to choose from, out of the catalog's answer; without one people type them. */
-export function known(services) {
+/** Renders service name suggestions from a catalog response, or none if the request failed. */
+export function serviceOptions(services) {
     const names = services instanceof Error ? [] : Object.keys(services ?? {});
     const option = name => h('option', { key: name, value: name });
-    return h('datalist', { id: 'services' }, names.slice(0, PROPOSED).map(option));
+    return h('datalist', { id: 'services' }, names.slice(0, MAX_SUGGESTIONS).map(option));
 }
 
-/** "May web call db?", with what decides. Who is `called` can be given. */
-export function question(page, called) {
+/** Renders the form that checks whether one service may call another. `called` fixes the destination. */
+export function checkForm(page, called) {
     const { state } = page;
     const submit = async event => {
         event.preventDefault();
         const { source, destination = called } = Object.fromEntries(new FormData(event.target));
-        state.answer = await attempt(page, () => decide(source.trim(), destination.trim()));
+        state.result = await attempt(page, () => decide(source.trim(), destination.trim()));
         page.redraw();
     };
     const field = (name, label) =>
-        h('input.short', { ...named, key: name, name, 'aria-label': label, placeholder: label });
+        h('input.short', { ...serviceInput, key: name, name, 'aria-label': label, placeholder: label });
     return h(
         'section',
         {},
-        h('h2', {}, called ? 'Ask about a caller' : 'May one service call another?'),
+        h('h2', {}, called ? 'Check a source service' : 'Check a connection'),
         h(
             'form.tools',
             { onsubmit: submit },
-            field('source', 'Who calls'),
-            !called && field('destination', 'Who is called'),
-            h('button', {}, 'Ask'),
-            known(page.more.services),
+            field('source', 'Source service'),
+            !called && field('destination', 'Destination service'),
+            h('button', {}, 'Check'),
+            serviceOptions(page.more.services),
         ),
-        state.answer && answer(state.answer),
+        state.result && checkResult(state.result),
         state.failure && h('p.notice', { role: 'alert' }, icon('critical'), ' ', state.failure),
     );
 }

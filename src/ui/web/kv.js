@@ -1,31 +1,31 @@
-// Writing keys: never over what somebody else has written in the meantime, never with other flags.
+// KV operations. Writes use check-and-set and preserve each key's flags.
 
-import { ask, get, path } from './api.js';
+import { request, get, path } from './api.js';
 import { asText, fromBase64, toBase64 } from './bytes.js';
 
 /**
- * A key in an address. Slashes stand as they are, which proxies like best, unless a part is empty or made of dots: browsers and proxies
- * would clean those away.
+ * Encodes a key for a URL. Slashes stay literal, which suits proxies, unless a segment is empty, `.` or `..`, which
+ * browsers and proxies would normalize away.
  */
 export const keyPath = key =>
     /(^|[/])\.{0,2}[/]|(^|[/])\.{1,2}$/.test(key)
         ? encodeURIComponent(key)
         : key.split('/').map(encodeURIComponent).join('/');
 
-/** Most operations of one transaction, and most bytes of its values: the servers' own limits are a little above. */
-const OPERATIONS = 64;
-const BYTES = 300_000;
+/** Limits per transaction, slightly below the servers' own. */
+const MAX_TXN_OPERATIONS = 64;
+const MAX_TXN_BYTES = 300_000;
 
 const entry = (verb, { Key, Value, Flags, ModifyIndex }) => ({
     KV: { Verb: verb, Key, Value, Flags, Index: ModifyIndex },
 });
 
-/** Does all or nothing of some operations; a refusal says which key and why. */
+/** Runs operations atomically. An error names the key and the reason. */
 async function transact(operations) {
     const body = JSON.stringify(operations);
-    // a value of full size is too large for a transaction
-    if (body.length > BYTES * 1.7) return singly(operations);
-    const response = await ask('txn', { method: 'PUT', body, accept: [409] });
+    // A value of maximum size does not fit in a transaction.
+    if (body.length > MAX_TXN_BYTES * 1.7) return applyIndividually(operations);
+    const response = await request('txn', { method: 'PUT', body, accept: [409] });
     const { Errors: errors } = await response.json();
     if (errors?.length) {
         const [{ OpIndex: at, What: why }] = errors;
@@ -33,25 +33,25 @@ async function transact(operations) {
     }
 }
 
-async function singly(operations) {
+async function applyIndividually(operations) {
     for (const { KV } of operations) {
         const old = { Key: KV.Key, ModifyIndex: KV.Index };
         const isDone =
             KV.Verb === 'delete-cas'
                 ? await remove(old).then(() => true)
                 : await save(KV.Key, fromBase64(KV.Value), { index: KV.Index, flags: KV.Flags });
-        if (!isDone) throw new Error(`${KV.Key}: somebody has just changed it`);
+        if (!isDone) throw new Error(`${KV.Key}: the key was modified concurrently`);
     }
 }
 
-/** Operations in as many transactions as they need. `groups` are never torn apart. Gives the number of groups that were done. */
-async function inSteps(groups, progress) {
+/** Runs operations in as many transactions as needed, never splitting a group. Returns the number of groups done. */
+async function inBatches(groups, progress) {
     let [step, bytes, done] = [[], 0, 0];
     for (const [at, group] of groups.entries()) {
         step.push(...group);
         bytes += group.reduce((sum, { KV }) => sum + (KV.Value?.length ?? 0) + KV.Key.length, 0);
         const next = groups[at + 1]?.reduce((sum, { KV }) => sum + (KV.Value?.length ?? 0), 0) ?? Infinity;
-        if (step.length + group.length <= OPERATIONS && bytes + next <= BYTES) continue;
+        if (step.length + group.length <= MAX_TXN_OPERATIONS && bytes + next <= MAX_TXN_BYTES) continue;
         await transact(step);
         done = at + 1;
         progress?.(done);
@@ -60,9 +60,9 @@ async function inSteps(groups, progress) {
     return done;
 }
 
-/** Stores bytes if nobody changed the key since `index`; 0 means that it must be new. False when somebody did. */
+/** Writes with check-and-set; an `index` of 0 requires a new key. Returns false on a conflict. */
 export async function save(key, bytes, { index, flags }) {
-    const response = await ask(`kv/${keyPath(key)}`, {
+    const response = await request(`kv/${keyPath(key)}`, {
         method: 'PUT',
         body: bytes,
         query: { cas: index, flags: flags || undefined },
@@ -70,82 +70,82 @@ export async function save(key, bytes, { index, flags }) {
     return (await response.text()).trim() === 'true';
 }
 
-/** Removes a key unless somebody changed it since. */
+/** Deletes a key with check-and-set. */
 export async function remove({ Key, ModifyIndex }) {
-    const response = await ask(`kv/${keyPath(Key)}`, { method: 'DELETE', query: { cas: ModifyIndex } });
+    const response = await request(`kv/${keyPath(Key)}`, { method: 'DELETE', query: { cas: ModifyIndex } });
     if ((await response.text()).trim() !== 'true')
-        throw new Error('Somebody has just changed it. Look at it again before you delete it.');
+        throw new Error('The key was just modified. Review it before deleting it.');
 }
 
-/** All entries below a folder. */
-export async function below(folder) {
-    const response = await ask(`kv/${keyPath(folder)}`, { query: { recurse: true }, accept: [404] });
+/** Fetches all entries under a prefix. */
+export async function listEntries(prefix) {
+    const response = await request(`kv/${keyPath(prefix)}`, { query: { recurse: true }, accept: [404] });
     return response.status === 404 ? [] : response.json();
 }
 
-/** Names below a folder, however deep, that have all words of a text; the servers stop after a thousand. */
-export async function named(folder, words) {
-    const response = await ask(`kv/${keyPath(folder)}`, { query: { keys: true, contains: words }, accept: [404] });
+/** Searches at any depth under a prefix for key names that contain all terms. The servers return at most 1000. */
+export async function searchKeys(prefix, terms) {
+    const response = await request(`kv/${keyPath(prefix)}`, { query: { keys: true, contains: terms }, accept: [404] });
     return response.status === 404 ? [] : response.json();
 }
 
-/** Copies entries to new names, `from` replaced by `to` at the beginning. Nothing is written over. `move` removes the old ones. */
+/** Copies entries, replacing the prefix `from` with `to`, without overwriting. With `move`, deletes the originals. */
 export function transfer(entries, from, to, move) {
     const groups = entries.map(old => {
         const created = { ...old, Key: to + old.Key.slice(from.length), ModifyIndex: 0 };
         return [entry('cas', created), ...(move ? [entry('delete-cas', old)] : [])];
     });
-    return inSteps(groups);
+    return inBatches(groups);
 }
 
-/** Removes exactly the entries that were seen. */
-export const removeAll = entries => inSteps(entries.map(old => [entry('delete-cas', old)]));
+/** Deletes exactly these entries, with check-and-set. */
+export const removeAll = entries => inBatches(entries.map(old => [entry('delete-cas', old)]));
 
-/** The format of `tribune kv export`. */
-export const exported = entries =>
+/** Serializes entries in the format of `tribune kv export`. */
+export const toExportJson = entries =>
     JSON.stringify(
         entries.map(({ Key, Flags, Value }) => ({ key: Key, flags: Flags, value: Value ?? '' })),
         null,
         '\t',
     );
 
-/** What storing an exported file below `folder` would do. */
-export async function compare(text, folder) {
+/** Computes what importing an export file under `prefix` would change. */
+export async function compare(text, prefix) {
     const file = JSON.parse(text);
     if (
         !Array.isArray(file) ||
         !file.every(({ key, value }) => typeof key === 'string' && typeof (value ?? '') === 'string')
     ) {
-        throw new Error('This is no export: it should be a list of objects with key, flags and value.');
+        throw new Error('Invalid export file: expected a list of objects with key, flags and value.');
     }
-    const known = new Map((await below(folder)).map(old => [old.Key, old]));
+    const existing = new Map((await listEntries(prefix)).map(old => [old.Key, old]));
     const plan = { created: [], changed: [], same: 0 };
     for (const { key, flags = 0, value } of file) {
-        const Key = key.startsWith(folder) ? key : folder + key;
-        const old = known.get(Key);
-        const wanted = { Key, Flags: flags, Value: toBase64(fromBase64(value)), ModifyIndex: old?.ModifyIndex ?? 0 };
-        if (!old) plan.created.push(wanted);
-        else if ((old.Value ?? '') !== wanted.Value || old.Flags !== flags) plan.changed.push(wanted);
+        const Key = key.startsWith(prefix) ? key : prefix + key;
+        const old = existing.get(Key);
+        const target = { Key, Flags: flags, Value: toBase64(fromBase64(value)), ModifyIndex: old?.ModifyIndex ?? 0 };
+        if (!old) plan.created.push(target);
+        else if ((old.Value ?? '') !== target.Value || old.Flags !== flags) plan.changed.push(target);
         else plan.same++;
     }
     return plan;
 }
 
-/** Stores what [`compare`] found. */
-export const store = entries => inSteps(entries.map(wanted => [entry('cas', wanted)]));
+/** Writes the entries that `compare` returned. */
+export const store = entries => inBatches(entries.map(target => [entry('cas', target)]));
 
-/** The session that holds a lock. */
+/** Fetches the session that holds a lock. */
 export const holder = async session => (await get(path`session/info/${session}`))[0];
 
-/** Characters of a line that are shown around what was looked for. */
-const AROUND = 80;
+/** Characters of context shown around a search match. */
+const CONTEXT_CHARS = 80;
 
-/** Entries with a text in their name or value, and the line where it stands. */
+/** Returns the entries whose name or value contains `text`, with the matching line. */
 export const containing = (entries, text) =>
     entries.flatMap(({ Key, Value }) => {
-        const [value, wanted] = [asText(fromBase64(Value)) ?? '', text.toLowerCase()];
-        const at = value.toLowerCase().indexOf(wanted);
-        if (at < 0) return Key.toLowerCase().includes(wanted) ? [{ Key, line: '' }] : [];
-        const start = Math.max(value.lastIndexOf('\n', at) + 1, at - AROUND);
-        return [{ Key, line: value.slice(start, at + text.length + AROUND).split('\n')[0] }];
+        const [value, target] = [asText(fromBase64(Value)) ?? '', text.toLowerCase()];
+        const at = value.toLowerCase().indexOf(target);
+        if (at < 0) return Key.toLowerCase().includes(target) ? [{ Key, line: '' }] : [];
+        const start = Math.max(value.lastIndexOf('\n', at) + 1, at - CONTEXT_CHARS);
+        return [{ Key, line: value.slice(start, at + text.length + CONTEXT_CHARS).split('\n')[0] }];
     });

@@ -1,31 +1,31 @@
-// Long lists: thousands of plain rows, of which only those are drawn anew that changed.
+// Virtualized lists for thousands of rows, with filtering. Only rows that changed are rendered again.
 
 import { h, update } from './view.js';
 import { icon, idle } from './parts.js';
 
-/** Rows that are one thing to the browser: those near the window are drawn, the others have a place and nothing in it. */
-const BLOCK = 10;
-/** Blocks drawn in a step beyond those in the window: no step takes long. */
-const STEP = 2;
-/** Blocks drawn above and below the window. */
-const SPARE = 3;
-/** Lists that have no more blocks are whole, so that the browser's own search finds everything. */
-const WHOLE = 30;
-/** Milliseconds without scrolling before more is drawn than the window shows. */
-const REST = 100;
+/** Rows per block. Blocks near the viewport are rendered; the others are empty placeholders. */
+const BLOCK_ROWS = 10;
+/** Blocks rendered per step beyond the viewport, so that no step takes long. */
+const STEP_BLOCKS = 2;
+/** Blocks rendered above and below the viewport. */
+const OVERSCAN_BLOCKS = 3;
+/** Lists of at most this many blocks are fully rendered, so that the browser's find-in-page works. */
+const FULL_RENDER_BLOCKS = 30;
+/** How long scrolling must stop before blocks outside the viewport are rendered. */
+const SCROLL_IDLE_MS = 100;
 
-/** Heights of the blocks by address and list: who comes back to a page finds the place again. */
+/** Block heights by URL and list, so that the scroll position can be restored. */
 const heights = new Map();
 
-/** The rows keep their order while the pointer or the focus is on them; new ones come last until it is gone. */
-function steady(memory, items, key) {
-    if (!memory.node?.isConnected || !memory.node.matches(':hover, :focus-within')) return items;
-    const place = new Map(memory.order.map((name, at) => [name, at]));
-    return [...items].sort((a, b) => (place.get(key(a)) ?? Infinity) - (place.get(key(b)) ?? Infinity) || 0);
+/** Freezes the row order while the list is hovered or focused. New rows go last in the meantime. */
+function stableOrder(listState, items, key) {
+    if (!listState.node?.isConnected || !listState.node.matches(':hover, :focus-within')) return items;
+    const position = new Map(listState.order.map((name, at) => [name, at]));
+    return [...items].sort((a, b) => (position.get(key(a)) ?? Infinity) - (position.get(key(b)) ?? Infinity) || 0);
 }
 
-/** The first block below a line, by halves: looking at all of them would take long. */
-function below(blocks, line, edge) {
+/** Finds the first block below a vertical position by binary search, since measuring every block is slow. */
+function firstBlockBelow(blocks, line, edge) {
     let [low, high] = [0, blocks.length];
     while (low < high) {
         const middle = (low + high) >> 1;
@@ -35,113 +35,125 @@ function below(blocks, line, edge) {
     return low;
 }
 
-/** Draws what has come into the window, then a step more around it, and forgets what is far away. The rest of the page stays as it is. */
-function follow(page, memory, pause = 0) {
-    const { node, range, sizes } = memory;
+/**
+ * Renders the blocks in the viewport, then one more step around it, and empties distant blocks. Does not render the
+ * rest of the page.
+ */
+function renderVisible(page, listState, delay = 0) {
+    const { node, range, sizes } = listState;
     if (!page.open || !node?.isConnected) return;
     const blocks = node.children;
-    const [first, last] = [below(blocks, 0, 'bottom'), below(blocks, innerHeight, 'top')];
-    const spare = blocks.length > WHOLE ? SPARE : WHOLE;
+    const [first, last] = [firstBlockBelow(blocks, 0, 'bottom'), firstBlockBelow(blocks, innerHeight, 'top')];
+    const spare = blocks.length > FULL_RENDER_BLOCKS ? OVERSCAN_BLOCKS : FULL_RENDER_BLOCKS;
     const [top, end] = [Math.max(0, first - spare), Math.min(blocks.length, last + spare)];
     const isFar = first > range[1] || last < range[0];
     let [from, to] = isFar ? [first, last] : [Math.min(range[0], first), Math.max(range[1], last)];
     if (from === range[0] && to === range[1]) {
-        // each step has its price, so they are whole ones while people scroll
-        const least = pause ? STEP : 1;
-        if (end - to >= least) to += STEP;
-        else if (from - top >= least) from -= STEP;
+        // Each step has a fixed cost, so take only full steps while scrolling.
+        const least = delay ? STEP_BLOCKS : 1;
+        if (end - to >= least) to += STEP_BLOCKS;
+        else if (from - top >= least) from -= STEP_BLOCKS;
         else return;
     }
     [from, to] = [Math.max(from, top), Math.min(to, end)];
     for (let at = range[0]; at < range[1]; at++) if (blocks[at]) sizes[at] = blocks[at].offsetHeight;
     const seen = blocks[first];
     const before = seen?.getBoundingClientRect().top;
-    memory.range = [from, to];
-    memory.held = held(memory);
+    listState.range = [from, to];
+    listState.held = focusedBlock(listState);
     for (let at = 0; at < blocks.length; at++) {
-        const isNear = (at >= from && at < to) || at === memory.held;
-        if (isNear !== memory.blocks[at].isNear) update(blocks[at], memory.block(at).element);
+        const isNear = (at >= from && at < to) || at === listState.held;
+        if (isNear !== listState.blocks[at].isNear) update(blocks[at], listState.block(at).element);
     }
-    // blocks above may be of another height than was thought
+    // Compensate for blocks above whose real height differs from the estimate.
     if (seen && first > from) scrollBy(0, seen.getBoundingClientRect().top - before);
-    later(page, memory, pause);
+    scheduleRender(page, listState, delay);
 }
 
-function later(page, memory, pause) {
-    clearTimeout(memory.timer);
-    memory.timer = setTimeout(follow, pause, page, memory);
+function scheduleRender(page, listState, delay) {
+    clearTimeout(listState.timer);
+    listState.timer = setTimeout(renderVisible, delay, page, listState);
 }
 
 /**
- * A list of `items` with an identity by `key` and an element by `row`, which sees the item and what the token may do, and nothing else. `name`
- * tells the lists of a page apart.
+ * Renders a list. `key` identifies an item and `row` renders it. Rows are cached, so `row` may depend only on the item
+ * and the token's permissions. `name` distinguishes the lists of a page.
  */
 export function list(page, items, { key, row, name = 'rows', label }) {
-    const memory = (page.state[name] ??= begin(page, name));
-    const arranged = steady(memory, items, key);
-    memory.order = arranged.map(key);
-    // rows also show how long ago things happened
+    const listState = (page.state[name] ??= initList(page, name));
+    const arranged = stableOrder(listState, items, key);
+    listState.order = arranged.map(key);
+    // Rows show relative times, so invalidate the cache every minute.
     const around = JSON.stringify([page.may, Math.floor(Date.now() / 60_000)]);
-    if (around !== memory.around) memory.rows.clear();
+    if (around !== listState.around) listState.rows.clear();
     const query = JSON.stringify(page.query);
-    if (memory.query && query !== memory.query) memory.range = [0, STEP];
-    Object.assign(memory, { around, query });
+    if (listState.query && query !== listState.query) listState.range = [0, STEP_BLOCKS];
+    Object.assign(listState, { around, query });
     const element = (item, at) => {
-        const known = memory.rows.get(memory.order[at]);
-        if (known && (known.item === item || known.text === JSON.stringify(item))) {
-            known.item = item;
-            return known.element;
+        const cached = listState.rows.get(listState.order[at]);
+        if (cached && (cached.item === item || cached.text === JSON.stringify(item))) {
+            cached.item = item;
+            return cached.element;
         }
-        const made = h('li', { key: memory.order[at], role: 'listitem' }, row(item));
-        memory.rows.set(memory.order[at], { item, text: JSON.stringify(item), element: made });
-        return made;
+        const created = h('li', { key: listState.order[at], role: 'listitem' }, row(item));
+        listState.rows.set(listState.order[at], { item, text: JSON.stringify(item), element: created });
+        return created;
     };
-    memory.held = held(memory);
-    memory.blocks.length = Math.ceil(arranged.length / BLOCK);
-    memory.block = maker(memory, arranged, element, name);
-    later(page, memory, 0);
-    const made = node => (memory.node = node);
-    const blocks = Array.from(memory.blocks, (_, at) => memory.block(at).element);
-    return h('div', { role: 'list', 'aria-label': label, onclick: open, made }, blocks);
+    listState.held = focusedBlock(listState);
+    listState.blocks.length = Math.ceil(arranged.length / BLOCK_ROWS);
+    listState.block = blockRenderer(listState, arranged, element, name);
+    scheduleRender(page, listState, 0);
+    const created = node => (listState.node = node);
+    const blocks = Array.from(listState.blocks, (_, at) => listState.block(at).element);
+    return h('div', { role: 'list', 'aria-label': label, onclick: open, mounted: created }, blocks);
 }
 
-/** What makes a block. Where no row has changed, it is the one of before. */
-function maker(memory, items, element, name) {
-    const { sizes, blocks: before } = memory;
+/** Returns a function that renders a block, reusing the previous one if no row changed. */
+function blockRenderer(listState, items, element, name) {
+    const { sizes, blocks: before } = listState;
     return at => {
-        const isNear = (at >= memory.range[0] && at < memory.range[1]) || at === memory.held;
-        const start = at * BLOCK;
-        const part = isNear ? items.slice(start, start + BLOCK).map((item, place) => element(item, start + place)) : [];
+        const isNear = (at >= listState.range[0] && at < listState.range[1]) || at === listState.held;
+        const start = at * BLOCK_ROWS;
+        const part = isNear
+            ? items.slice(start, start + BLOCK_ROWS).map((item, position) => element(item, start + position))
+            : [];
         const old = before[at];
         if (
             old?.isNear === isNear &&
             old.part.length === part.length &&
-            part.every((one, place) => one === old.part[place])
+            part.every((one, position) => one === old.part[position])
         )
             return old;
-        const kind = isNear ? (part.length === BLOCK ? `${name}.block` : name) : `${name}.block.far`;
-        const made = node => sizes[at] && (node.style.containIntrinsicHeight = `auto ${sizes[at]}px`);
-        before[at] = { part, isNear, element: h(`ul.rows.${kind}`, { key: at, role: 'presentation', made }, part) };
+        const kind = isNear ? (part.length === BLOCK_ROWS ? `${name}.block` : name) : `${name}.block.far`;
+        const created = node => sizes[at] && (node.style.containIntrinsicHeight = `auto ${sizes[at]}px`);
+        before[at] = {
+            part,
+            isNear,
+            element: h(`ul.rows.${kind}`, { key: at, role: 'presentation', mounted: created }, part),
+        };
         return before[at];
     };
 }
 
-/** The block that has the focus: it stays wherever people scroll. */
-function held({ node }) {
+/** Returns the index of the focused block, which stays rendered regardless of scrolling. */
+function focusedBlock({ node }) {
     let found = document.activeElement;
     while (found && found.parentNode !== node) found = found.parentNode;
     return found ? [...node.children].indexOf(found) : -1;
 }
 
-function begin(page, name) {
-    const place = location.pathname + name;
-    if (!heights.has(place)) heights.set(place, []);
-    const memory = { order: [], rows: new Map(), blocks: [], range: [0, STEP], sizes: heights.get(place) };
-    addEventListener('scroll', () => follow(page, memory, REST), { passive: true, signal: page.signal });
-    return memory;
+function initList(page, name) {
+    const position = location.pathname + name;
+    if (!heights.has(position)) heights.set(position, []);
+    const listState = { order: [], rows: new Map(), blocks: [], range: [0, STEP_BLOCKS], sizes: heights.get(position) };
+    addEventListener('scroll', () => renderVisible(page, listState, SCROLL_IDLE_MS), {
+        passive: true,
+        signal: page.signal,
+    });
+    return listState;
 }
 
-/** A row is as large a target as it looks; its text can still be selected. */
+/** Makes the whole row clickable, while its text can still be selected. */
 function open(event) {
     const line = event.target.closest('li > .line');
     if (!line || event.target.closest('a, button, input, select') || String(getSelection())) return;
@@ -150,21 +162,21 @@ function open(event) {
     (line.querySelector('button.opens') ?? line.querySelector('a.name'))?.dispatchEvent(click);
 }
 
-/** All texts of an item in lower case: they are made once for any number of letters that somebody types. */
-const known = new WeakMap();
+/** Lowercase search text of each item, cached across keystrokes. */
+const cached = new WeakMap();
 
 function texts(item, fields) {
-    if (known.has(item)) return known.get(item);
+    if (cached.has(item)) return cached.get(item);
     const found = Object.values(fields(item)).join('\n').toLowerCase();
-    // a plain text is no key there
-    if (typeof item === 'object') known.set(item, found);
+    // Strings cannot be WeakMap keys.
+    if (typeof item === 'object') cached.set(item, found);
     return found;
 }
 
-/** Makes the texts when there is time, some at once, so that the first letter need not wait for all of them. */
+/** Fills the search text cache in idle-time batches, so that the first keystroke is fast. */
 function prepare(items, fields, at = 0) {
     const some = items.slice(at, at + 200);
-    if (typeof some.at(-1) === 'object' && !known.has(some.at(-1))) {
+    if (typeof some.at(-1) === 'object' && !cached.has(some.at(-1))) {
         idle(() => {
             some.forEach(item => texts(item, fields));
             prepare(items, fields, at + some.length);
@@ -174,32 +186,32 @@ function prepare(items, fields, at = 0) {
 }
 
 /**
- * Words of a filter, all of which must be there: `web v2`. `a|b` is either, `-x` not, `tag:v2` looks at the field of that name alone.
- * `fields(item)` gives texts by name.
+ * Filters items by terms that must all match, such as `web v2`. `a|b` matches either, `-x` negates, and `tag:v2`
+ * searches only that field. `fields(item)` returns the searchable text by field name.
  */
 export function matching(items, text, fields) {
-    const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-    if (!words.length || !items.length) return prepare(items, fields);
+    const terms = text.toLowerCase().split(/\s+/).filter(Boolean);
+    if (!terms.length || !items.length) return prepare(items, fields);
     const names = Object.keys(fields(items[0]));
-    const has = word => {
-        const [name, ...rest] = word.split(':');
-        if (!rest.length || !names.includes(name)) return item => texts(item, fields).includes(word);
-        const wanted = rest.join(':');
-        return item => String(fields(item)[name]).toLowerCase().includes(wanted);
+    const has = term => {
+        const [name, ...rest] = term.split(':');
+        if (!rest.length || !names.includes(name)) return item => texts(item, fields).includes(term);
+        const needle = rest.join(':');
+        return item => String(fields(item)[name]).toLowerCase().includes(needle);
     };
-    const fits = word => {
-        if (word[0] === '-' && word[1]) {
-            const other = fits(word.slice(1));
+    const matches = term => {
+        if (term[0] === '-' && term[1]) {
+            const other = matches(term.slice(1));
             return item => !other(item);
         }
-        const ways = word.split('|').map(has);
-        return item => ways.some(way => way(item));
+        const alternatives = term.split('|').map(has);
+        return item => alternatives.some(alternative => alternative(item));
     };
-    const conditions = words.map(fits);
-    return items.filter(item => conditions.every(fits => fits(item)));
+    const conditions = terms.map(matches);
+    return items.filter(item => conditions.every(matches => matches(item)));
 }
 
-/** The field that `/` goes to. What is typed stands in the address. */
+/** Renders the filter input that `/` focuses. Its value is stored in the URL. */
 export function filter(page, hint) {
     const type = event => page.set({ filter: event.target.value });
     const attributes = {
@@ -219,7 +231,7 @@ export function filter(page, hint) {
     );
 }
 
-/** Choices of one kind with their numbers, of which one holds: they are links, and what they count is behind them. */
+/** Renders mutually exclusive filter links, each with its number of matches. */
 export function choices(page, name, options) {
     const chosen = page.query[name] ?? '';
     const choose = value => event => (event.preventDefault(), event.stopPropagation(), page.set({ [name]: value }));

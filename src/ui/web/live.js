@@ -1,98 +1,102 @@
-// What a page shows follows the world: one waiting request a page, none while nobody looks at it.
+// Live updates through blocking queries: one per page, and none while the tab is hidden.
 
-import { ask, Failure } from './api.js';
+import { request, Failure } from './api.js';
 
-/** Seconds that a request may wait for a change. Who is gone without a word is noticed after it. */
-const WAIT = 30;
-/** Milliseconds between reads of what cannot be waited for. */
-const PAUSE = 5000;
-/** Milliseconds between answers, or a busy catalog keeps the browser busy. */
-const BREATH = 400;
-/** Milliseconds after which an answer is late. */
-const HURRY = 1500;
+/** Wait time of a blocking query. It also bounds how long a dead connection goes unnoticed. */
+const WAIT_SECONDS = 30;
+/** Polling interval for endpoints that do not support blocking queries. */
+const POLL_INTERVAL_MS = 5000;
+/** Minimum delay between queries, so that a busy catalog does not overload the browser. */
+const MIN_QUERY_INTERVAL_MS = 400;
+/** How long to wait for a response before trying a stale read. */
+const STALE_FALLBACK_MS = 1500;
 
-/** Ends after `time` milliseconds, or with the signal. */
+/** Resolves after `time` milliseconds, or when the signal aborts. */
 export const sleep = (time, signal) =>
     new Promise(done => {
         const timer = setTimeout(done, time);
         signal.addEventListener('abort', () => (clearTimeout(timer), done()), { once: true });
     });
 
-const looked = signal =>
+const whenVisible = signal =>
     new Promise(done => {
         if (!document.hidden) return done();
         document.addEventListener('visibilitychange', done, { once: true, signal });
         signal.addEventListener('abort', done, { once: true });
     });
 
-/** A signal that ends with the given one, when nobody looks any more, or when nothing comes for `seconds`. */
-function patience(signal, seconds) {
-    const own = new AbortController();
-    const on = (target, event, end) => target.addEventListener(event, end, { signal: own.signal });
-    on(document, 'visibilitychange', () => document.hidden && own.abort('hidden'));
-    on(signal, 'abort', () => own.abort('over'));
-    const timer = setTimeout(() => own.abort('silence'), seconds * 1000);
-    return { signal: own.signal, over: () => (clearTimeout(timer), own.abort('over')) };
+/** Returns a signal that aborts with the given one, when the tab is hidden, or after `seconds`. */
+function withTimeout(signal, seconds) {
+    const controller = new AbortController();
+    const on = (target, event, end) => target.addEventListener(event, end, { signal: controller.signal });
+    on(document, 'visibilitychange', () => document.hidden && controller.abort('hidden'));
+    on(signal, 'abort', () => controller.abort('over'));
+    const timer = setTimeout(() => controller.abort('silence'), seconds * 1000);
+    return { signal: controller.signal, over: () => (clearTimeout(timer), controller.abort('over')) };
 }
 
-/** One read: an answer, a `Failure`, or nothing when it was given up. */
+/** Runs one query. Returns the response, a `Failure`, or `null` if it was canceled. */
 async function read(path, { signal, query, accept, index }) {
-    const limit = patience(signal, index ? WAIT * 1.1 + 5 : 15);
+    const limit = withTimeout(signal, index ? WAIT_SECONDS * 1.1 + 5 : 15);
     try {
-        const waiting = index ? { index, wait: `${WAIT}s` } : {};
-        const response = await ask(path, { query: { ...query, ...waiting }, signal: limit.signal, accept });
+        const waiting = index ? { index, wait: `${WAIT_SECONDS}s` } : {};
+        const response = await request(path, { query: { ...query, ...waiting }, signal: limit.signal, accept });
         const text = await response.text();
         const { status, headers } = response;
-        // the API says in words what is missing, or says nothing
-        const isWord = status === 404 && headers.get('Content-Type')?.startsWith('text/plain');
-        return { text, data: text && !isWord ? JSON.parse(text) : null, status, headers };
+        // A 404 body is either plain text or empty.
+        const isPlainText = status === 404 && headers.get('Content-Type')?.startsWith('text/plain');
+        return { text, data: text && !isPlainText ? JSON.parse(text) : null, status, headers };
     } catch (error) {
         if (error instanceof Failure) return error;
         if (error instanceof SyntaxError)
-            return new Failure(0, 'Something between here and the agent answers in its place.');
+            return new Failure(0, 'The response is not valid JSON. A proxy may have responded instead of the agent.');
         const { reason } = limit.signal;
-        return reason === 'over' || reason === 'hidden' ? null : new Failure(0, 'The agent does not answer.');
+        return reason === 'over' || reason === 'hidden' ? null : new Failure(0, 'The agent is not responding.');
     } finally {
         limit.over();
     }
 }
 
-/** Without a leader the servers look for one for seconds before they say so. Until then what any of them knows is better than nothing. */
-async function hurry(reading, path, { signal, query, accept, got }) {
+/**
+ * Shows a stale read if the first response is slow. Without a leader, servers wait for seconds before reporting the
+ * error.
+ */
+async function readStaleIfSlow(reading, path, { signal, query, accept, onData }) {
     const isHere = reading.then(() => true);
-    if (await Promise.race([isHere, sleep(HURRY, signal)])) return;
+    if (await Promise.race([isHere, sleep(STALE_FALLBACK_MS, signal)])) return;
     const old = await Promise.race([isHere, read(path, { signal, query: { ...query, stale: true }, accept })]);
-    if (old?.headers && !signal.aborted) await got(old);
+    if (old?.headers && !signal.aborted) await onData(old);
 }
 
 /**
- * Reads `path` now and after each change, until `signal` ends it. `got` has `{ data, text, status, headers }` and may return a promise, which is
- * waited for. `failed` has a `Failure`; the next try comes after 0.5, 1, 2, 4 seconds, and never after a refusal: another token starts anew.
+ * Reads `path` now and after each change, until `signal` aborts. `onData` receives `{ data, text, status, headers }`
+ * and is awaited. `failed` receives a `Failure`. Retries use a backoff of 0.5, 1, 2 and then 4 seconds. A denied
+ * request is not retried; changing the token restarts the watch.
  */
-export async function follow(path, { signal, query = {}, accept = [], got, failed }) {
+export async function watch(path, { signal, query = {}, accept = [], onData, failed }) {
     let [index, failures, stale] = [0, 0, false];
     while (!signal.aborted) {
-        await looked(signal);
+        await whenVisible(signal);
         if (signal.aborted) return;
         const reading = read(path, { signal, query: { ...query, stale }, accept, index });
-        if (!index && !stale) await hurry(reading, path, { signal, query, accept, got });
-        const answer = await reading;
+        if (!index && !stale) await readStaleIfSlow(reading, path, { signal, query, accept, onData });
+        const response = await reading;
         if (signal.aborted) return;
-        if (answer instanceof Failure && !stale && answer.message.includes('No cluster leader')) {
-            // any server still knows what was
+        if (response instanceof Failure && !stale && response.message.includes('No cluster leader')) {
+            // Fall back to stale reads, which any server can serve.
             [index, stale] = [0, true];
-        } else if (answer instanceof Failure) {
+        } else if (response instanceof Failure) {
             [index, stale] = [0, false];
-            failed(answer);
-            if (answer.refused) return;
+            failed(response);
+            if (response.isDenied) return;
             await sleep(Math.min(500 * 2 ** failures++, 4000), signal);
-        } else if (answer) {
-            [failures, stale] = [0, stale && answer.headers.get('X-Consul-KnownLeader') === 'false'];
-            const news = Number(answer.headers.get('X-Consul-Index'));
-            // an index that went back belongs to another history
-            index = news >= index && !stale ? news : 0;
-            await got(answer);
-            await sleep(index ? BREATH : PAUSE, signal);
+        } else if (response) {
+            [failures, stale] = [0, stale && response.headers.get('X-Consul-KnownLeader') === 'false'];
+            const newIndex = Number(response.headers.get('X-Consul-Index'));
+            // Reset the index if it went backwards.
+            index = newIndex >= index && !stale ? newIndex : 0;
+            await onData(response);
+            await sleep(index ? MIN_QUERY_INTERVAL_MS : POLL_INTERVAL_MS, signal);
         } else {
             index = 0;
         }

@@ -1,64 +1,64 @@
-// One page on the screen: where it is, what it has read, what people have done to it.
+// The state of the current page: its route, its loaded data and its user input.
 
 import { Failure, get, put, scope, settings } from './api.js';
-import { follow, sleep } from './live.js';
+import { watch, sleep } from './live.js';
 
-/** Last answers by path, so that going back shows the page at once, as it was. */
-const remembered = new Map();
-const REMEMBERED = 30;
+/** LRU cache of the last response per path, so that going back renders immediately. */
+const responseCache = new Map();
+const MAX_CACHED_RESPONSES = 30;
 
-function remember(path, answer) {
-    remembered.delete(path);
-    remembered.set(path, answer);
-    if (remembered.size > REMEMBERED) remembered.delete(remembered.keys().next().value);
+function cacheResponse(path, response) {
+    responseCache.delete(path);
+    responseCache.set(path, response);
+    if (responseCache.size > MAX_CACHED_RESPONSES) responseCache.delete(responseCache.keys().next().value);
 }
 
-/** Milliseconds after which times like "14 min" are old. */
-const FRESH = 30_000;
-/** Milliseconds that the rest of a page waits for what `more` names. */
-const PATIENCE = 1000;
+/** Age after which the page is rendered again to refresh relative times such as "14 min". */
+const REDRAW_AGE_MS = 30_000;
+/** How long to wait for the `more` requests before rendering without them. */
+const MORE_TIMEOUT_MS = 1000;
 
 /**
- * What the code of a page exports:
- * - `title(place)`: for the window, and as heading until there is an answer;
- * - `live(place)`: the path to follow; without it there is nothing to wait for;
- * - `more(place, data)`: further paths to read after each answer, by name, or functions that read; `after(answers, place)` gives those that
- *   follow from these answers;
- * - `rights(place)`: `[resource, segment, access]` by name: buttons that a token cannot use are not shown;
- * - `isEmpty(data)`: there is nothing in the live answer, which may be for want of a token;
- * - `sign(page)`: a word before the title of the window;
- * - `show(page)`: the elements.
+ * A page. Its view module exports:
+ * - `title(params)`: the window title, also used as the heading while loading;
+ * - `live(params)`: the API path to watch; without it, the page renders immediately;
+ * - `more(params, data)`: named paths or functions to fetch after each response;
+ * - `after(responses, params)`: further requests that depend on the results of `more`;
+ * - `rights(params)`: named `[resource, segment, access]` ACL checks, used to hide buttons that the token cannot use;
+ * - `isEmpty(data)`: whether the response is empty, possibly because of ACL filtering;
+ * - `badge(page)`: a prefix for the window title;
+ * - `show(page)`: the page's elements.
  */
 export class Page {
-    #life = new AbortController();
+    #lifetime = new AbortController();
     #reading = new AbortController();
     #drawn = 0;
     #made = new Map();
 
-    /** `redraw` shows it as it is now, `go` opens another address. */
+    /** `redraw` renders the current state, and `go` navigates to another URL. */
     constructor(found, code, { redraw, go }) {
         Object.assign(this, found, { code, go });
-        this.redraw = isNews => {
+        this.redraw = isUpdate => {
             this.#drawn = Date.now();
-            if (this.open) redraw(isNews);
+            if (this.open) redraw(isUpdate);
         };
-        /** What people typed, opened and chose here. */
+        /** User input and UI state. */
         this.state = {};
         this.#clear();
     }
 
     #clear() {
-        /** The live answer's JSON, and those of `more`. A failed one is a `Failure`. */
+        /** The JSON of the live response and of the `more` responses. A failed request is stored as a `Failure`. */
         Object.assign(this, { data: undefined, text: undefined, more: {} });
-        /** Answers to `rights`. */
+        /** Results of the `rights` checks. */
         this.may = {};
-        /** Why there is nothing new, and when there was. */
-        Object.assign(this, { failure: null, heard: null, isLeaderless: false });
+        /** The current error, and the time of the last successful response. */
+        Object.assign(this, { failure: null, lastContact: null, isLeaderless: false });
     }
 
-    /** Ends when another page is opened. */
+    /** Aborts when another page is opened. */
     get signal() {
-        return this.#life.signal;
+        return this.#lifetime.signal;
     }
 
     /** True while this page is on the screen. */
@@ -67,51 +67,51 @@ export class Page {
     }
 
     start() {
-        const path = this.code?.live?.(this.place);
-        if (this.code?.rights) this.#ask(this.code.rights(this.place));
+        const path = this.code?.live?.(this.params);
+        if (this.code?.rights) this.#checkRights(this.code.rights(this.params));
         if (path) {
-            Object.assign(this, remembered.get(`${scope.datacenter} ${path}`));
-            this.#follow(path, this.#reading.signal);
+            Object.assign(this, responseCache.get(`${scope.datacenter} ${path}`));
+            this.#watch(path, this.#reading.signal);
         }
         this.redraw();
     }
 
     stop() {
         this.#reading.abort();
-        this.#life.abort();
+        this.#lifetime.abort();
     }
 
-    /** Reads again now, after a change that people made here. */
-    again() {
+    /** Reloads the data immediately, after a change made on this page. */
+    refresh() {
         if (!this.open) return;
         this.#reading.abort();
         this.#reading = new AbortController();
         this.start();
     }
 
-    /** Reads again for another token, to which nothing of the old one's is shown. What was typed stays. */
-    renew() {
-        remembered.clear();
+    /** Discards all data loaded with the previous token and reloads. User input is preserved. */
+    reset() {
+        responseCache.clear();
         this.#clear();
-        this.again();
+        this.refresh();
     }
 
-    #follow(path, signal) {
-        const got = async ({ data, text, headers }) => {
-            const isNews = text !== this.text || this.failure;
+    #watch(path, signal) {
+        const onData = async ({ data, text, headers }) => {
+            const isUpdate = text !== this.text || this.failure;
             const more = {};
-            const rest = this.#further(data, signal, more).then(() => true);
-            const isWhole = await Promise.race([rest, sleep(PATIENCE, signal)]);
+            const rest = this.#fetchMore(data, signal, more).then(() => true);
+            const isComplete = await Promise.race([rest, sleep(MORE_TIMEOUT_MS, signal)]);
             if (signal.aborted) return;
-            // until the others are here, the old ones stay
-            const known = { ...(!isWhole && this.more), ...more };
+            // Show the previous results until the remaining requests finish.
+            const known = { ...(!isComplete && this.more), ...more };
             const isOther = JSON.stringify(known) !== JSON.stringify(this.more);
             const isLeaderless = headers.get('X-Consul-KnownLeader') === 'false';
-            if (isNews) Object.assign(this, { data, text });
-            Object.assign(this, { more: known, isLeaderless, failure: null, heard: new Date() });
-            remember(`${scope.datacenter} ${path}`, { data: this.data, text, more: known });
-            if (isNews || isOther || Date.now() - this.#drawn > FRESH) this.redraw(true);
-            if (isWhole) return;
+            if (isUpdate) Object.assign(this, { data, text });
+            Object.assign(this, { more: known, isLeaderless, failure: null, lastContact: new Date() });
+            cacheResponse(`${scope.datacenter} ${path}`, { data: this.data, text, more: known });
+            if (isUpdate || isOther || Date.now() - this.#drawn > REDRAW_AGE_MS) this.redraw(true);
+            if (isComplete) return;
             await rest;
             if (signal.aborted) return;
             this.more = more;
@@ -121,28 +121,28 @@ export class Page {
             this.failure = failure;
             this.redraw(true);
         };
-        follow(path, { signal, accept: [404], got, failed });
+        watch(path, { signal, accept: [404], onData, failed });
     }
 
-    /** Puts into `answers` what comes from `more` and `after`, each as soon as it is there. */
-    async #further(data, signal, answers) {
+    /** Fetches `more` and `after` into `responses`, storing each result as it arrives. */
+    async #fetchMore(data, signal, responses) {
         const read = async ([name, source]) => {
-            const answer = typeof source === 'function' ? source() : get(source, { signal });
-            answers[name] = await answer.catch(error => (error instanceof Failure ? error : null));
+            const response = typeof source === 'function' ? source() : get(source, { signal });
+            responses[name] = await response.catch(error => (error instanceof Failure ? error : null));
         };
         const all = (sources = {}) => Promise.all(Object.entries(sources).map(read));
-        await all(this.code.more?.(this.place, data));
-        await all(this.code.after?.(answers, this.place));
+        await all(this.code.more?.(this.params, data));
+        await all(this.code.after?.(responses, this.params));
     }
 
-    async #ask(rights) {
+    async #checkRights(rights) {
         const names = Object.keys(rights);
-        const allowed = await allowances(names.map(name => rights[name]));
+        const allowed = await authorize(names.map(name => rights[name]));
         this.may = Object.fromEntries(names.map((name, at) => [name, allowed[at]]));
         this.redraw();
     }
 
-    /** What `make` gives: made once for any number of drawings, as long as its `sources` are the same. */
+    /** Memoizes `make` across renders for as long as its `sources` are identical. */
     once(name, sources, make) {
         const known = this.#made.get(name);
         if (known && sources.every((one, at) => one === known.sources[at])) return known.made;
@@ -151,7 +151,7 @@ export class Page {
         return made;
     }
 
-    /** Puts filters, sorts and tabs into the address: what one sees can be sent to a colleague. */
+    /** Stores filters, sort order and tabs in the URL, so that a view can be shared. */
     set(parameters) {
         const url = new URL(location);
         for (const [name, value] of Object.entries(parameters)) {
@@ -164,10 +164,10 @@ export class Page {
     }
 }
 
-/** What the token may do. Without an answer nothing is offered: the page itself says that the agent is away. */
-async function allowances(rights) {
+/** Checks the token's permissions. If the request fails, denies everything; the page shows the error itself. */
+async function authorize(rights) {
     if (!settings.ACLsEnabled) return rights.map(() => true);
     const body = rights.map(([Resource, Segment, Access]) => ({ Resource, Segment, Access }));
-    const answers = await put('internal/acl/authorize', body, { method: 'POST' }).catch(() => null);
-    return answers ? (await answers.json()).map(({ Allow }) => Allow) : rights.map(() => false);
+    const responses = await put('internal/acl/authorize', body, { method: 'POST' }).catch(() => null);
+    return responses ? (await responses.json()).map(({ Allow }) => Allow) : rights.map(() => false);
 }

@@ -1,31 +1,31 @@
-// One search for everything: pages, services, nodes, keys. Ctrl+K, or the sign with three bars.
+// The search palette for pages, services, nodes and keys. Opened with Ctrl+K or the menu button.
 
 import { get, scope } from './api.js';
 import { keyLink } from './crumbs.js';
 import { dialog } from './dialog.js';
-import { named } from './kv.js';
+import { searchKeys } from './kv.js';
 import { icon } from './parts.js';
 import { link, menu } from './routes.js';
 import { h } from './view.js';
 
-/** Pages that were open last, newest first. */
+/** Recently visited pages, newest first. */
 const visited = [];
-const VISITED = 6;
-/** Results that are shown. */
-const SHOWN = 40;
+const MAX_RECENT = 6;
+/** Maximum number of results shown. */
+const MAX_RESULTS = 40;
 
-/** Remembers a page that was opened. */
+/** Records a page visit. */
 export function visit(name, address) {
     const at = visited.findIndex(one => one.address === address);
     if (at >= 0) visited.splice(at, 1);
-    visited.unshift({ kind: 'last seen', name, address });
-    visited.length = Math.min(visited.length, VISITED + 1);
+    visited.unshift({ kind: 'recent', name, address });
+    visited.length = Math.min(visited.length, MAX_RECENT + 1);
 }
 
 const pages = () => menu.map(([address, name]) => ({ kind: 'page', name, address: link([address]) }));
 
-/** What can be found; what a token may not see is not there. */
-async function everything() {
+/** Fetches the services and nodes that the token can read. */
+async function fetchItems() {
     const [services, nodes] = await Promise.all([
         get('catalog/services').catch(() => ({})),
         get('catalog/nodes').catch(() => []),
@@ -36,23 +36,23 @@ async function everything() {
     ];
 }
 
-/** Names that begin with what was typed come first, then those with a part that does, then the rest. */
-function rank(name, words) {
+/** Ranks a name: a prefix match is best, then a match at a word boundary, then any substring. 0 means no match. */
+function rank(name, terms) {
     const text = name.toLowerCase();
-    if (!words.every(word => text.includes(word))) return 0;
-    if (text.startsWith(words[0])) return 3;
-    return new RegExp(`[^a-z0-9]${words[0].replace(/[^a-z0-9]/g, '.')}`).test(text) ? 2 : 1;
+    if (!terms.every(term => text.includes(term))) return 0;
+    if (text.startsWith(terms[0])) return 3;
+    return new RegExp(`[^a-z0-9]${terms[0].replace(/[^a-z0-9]/g, '.')}`).test(text) ? 2 : 1;
 }
 
 function find(items, typed) {
-    const words = typed.toLowerCase().split(/\s+/).filter(Boolean);
-    const ranked = items.map(item => ({ item, rank: rank(item.name, words) })).filter(({ rank }) => rank);
+    const terms = typed.toLowerCase().split(/\s+/).filter(Boolean);
+    const ranked = items.map(item => ({ item, rank: rank(item.name, terms) })).filter(({ rank }) => rank);
     return ranked.sort((a, b) => b.rank - a.rank || a.item.name.length - b.item.name.length).map(({ item }) => item);
 }
 
 let isOpen = false;
 
-/** Opens the search; `go` opens what was chosen. */
+/** Opens the palette. `go` navigates to the chosen result. */
 export async function palette(go) {
     if (isOpen) return;
     isOpen = true;
@@ -61,11 +61,11 @@ export async function palette(go) {
     const address = await dialog('palette', 'Search', context => {
         if (!context.state.begun) {
             context.state.begun = true;
-            everything().then(found => ((items = [...pages(), ...found]), context.redraw()));
+            fetchItems().then(found => ((items = [...pages(), ...found]), context.redraw()));
         }
         const found = (
             typed ? find([...items, ...keys], typed) : [...visited.filter(one => one.address !== here), ...pages()]
-        ).slice(0, SHOWN);
+        ).slice(0, MAX_RESULTS);
         at = Math.max(0, Math.min(at, found.length - 1));
         const type = event => {
             [typed, at] = [event.target.value.trim(), 0];
@@ -83,14 +83,14 @@ export async function palette(go) {
             context.redraw();
             document.getElementById(`found-${at}`)?.scrollIntoView({ block: 'nearest' });
         };
-        const option = (one, place) =>
+        const option = (one, index) =>
             h(
                 'li',
                 {
                     key: `${one.kind} ${one.address}`,
-                    id: `found-${place}`,
+                    id: `found-${index}`,
                     role: 'option',
-                    'aria-selected': String(place === at),
+                    'aria-selected': String(index === at),
                     onclick: () => context.close(one.address),
                 },
                 h('span', {}, one.name),
@@ -116,17 +116,17 @@ export async function palette(go) {
                     onkeydown: press,
                 }),
             ),
-            h('ul', { id: 'found', role: 'listbox', 'aria-label': 'Found' }, found.map(option)),
-            !found.length && h('p.empty', {}, 'Nothing has this name.'),
+            h('ul', { id: 'found', role: 'listbox', 'aria-label': 'Results' }, found.map(option)),
+            !found.length && h('p.empty', {}, 'No results.'),
         ];
     });
     isOpen = false;
     if (address) go(address);
 }
 
-/** Keys with these words in their name. */
+/** Searches for keys by name. */
 async function search(text) {
     if (text.length < 2) return [];
-    const names = await named('', text).catch(() => []);
+    const names = await searchKeys('', text).catch(() => []);
     return names.map(name => ({ kind: 'key', name, address: keyLink(name) }));
 }

@@ -1,23 +1,23 @@
-// The editor for what a caller may send: permissions, tried in their order.
+// Editor for the L7 permissions of an intention.
 
 import { icon } from './parts.js';
-import { comparisons, paths, tokens, wayOf } from './requests.js';
+import { comparisons, paths, tokens, matcherOf } from './requests.js';
 import { h } from './view.js';
 
-/** Comparisons that can pass over capital letters. */
+/** Header matchers that support `IgnoreCase`. */
 const cased = ['Exact', 'Prefix', 'Suffix', 'Contains'];
 
-/** Permissions as they are typed. What the editor does not know goes along as it is. */
+/** Converts API permissions to the editor's form. Unknown fields are passed through. */
 export const read = all =>
     all.map(({ Action, HTTP, ...others }) => {
-        const how = wayOf(paths, HTTP ?? {}) ?? 'PathPrefix';
+        const how = matcherOf(paths, HTTP ?? {}) ?? 'PathPrefix';
         return {
             action: Action,
             how,
             path: HTTP?.[how] ?? '/',
             methods: (HTTP?.Methods ?? []).join(', '),
             headers: (HTTP?.Header ?? []).map(({ Name, Invert, IgnoreCase, ...one }) => {
-                const how = wayOf(comparisons, one) ?? 'Present';
+                const how = matcherOf(comparisons, one) ?? 'Present';
                 const value = how === 'Present' ? '' : one[how];
                 return { name: Name, how, value, isInverted: !!Invert, ignoresCase: !!IgnoreCase };
             }),
@@ -25,7 +25,7 @@ export const read = all =>
         };
     });
 
-/** The same as the API wants them. */
+/** Converts the editor's permissions to the API's form. */
 export const write = all =>
     all.map(({ action, how, path, methods, headers, others }) => ({
         ...others,
@@ -45,8 +45,8 @@ export const write = all =>
         },
     }));
 
-/** A permission for everything, to begin with. */
-export const beginning = () => ({
+/** Returns a new permission that allows every request. */
+export const newPermission = () => ({
     action: 'allow',
     how: 'PathPrefix',
     path: '/',
@@ -73,8 +73,8 @@ const text = (label, value, change, attributes) =>
         ...attributes,
     });
 
-/** A copy of a list with another thing at a place, or without it. */
-const replaced = (list, at, ...things) => [...list.slice(0, at), ...things, ...list.slice(at + 1)];
+/** Returns a copy of a list with the item at `at` replaced or removed. */
+const replaced = (list, at, ...items) => [...list.slice(0, at), ...items, ...list.slice(at + 1)];
 
 const remove = (label, act) => h('button.copy', { type: 'button', 'aria-label': label, onclick: act }, icon('cross'));
 
@@ -98,17 +98,17 @@ function header(one, at, set) {
                     checked: one.ignoresCase,
                     onchange: event => change('ignoresCase')(event.target.checked),
                 }),
-                ' any case',
+                ' ignore case',
             ),
         remove(`Remove the condition on ${one.name || 'a header'}`, () => set()),
     );
 }
 
 function permission(one, at, all, change) {
-    const set = (...things) => change(replaced(all, at, ...things));
+    const set = (...items) => change(replaced(all, at, ...items));
     const to = name => value => set({ ...one, [name]: value });
-    const setHeader = place => thing => to('headers')(replaced(one.headers, place, ...(thing ? [thing] : [])));
-    const sooner = () => change([...all.slice(0, at - 1), one, all[at - 1], ...all.slice(at + 1)]);
+    const setHeader = index => item => to('headers')(replaced(one.headers, index, ...(item ? [item] : [])));
+    const moveUp = () => change([...all.slice(0, at - 1), one, all[at - 1], ...all.slice(at + 1)]);
     return h(
         'fieldset.permission',
         { key: at },
@@ -116,16 +116,16 @@ function permission(one, at, all, change) {
         h(
             'div.condition',
             {},
-            select('What happens', one.action, { allow: 'allow', deny: 'deny' }, to('action')),
-            text('Methods, or all', one.methods, to('methods')),
+            select('Action', one.action, { allow: 'allow', deny: 'deny' }, to('action')),
+            text('Methods (default: all)', one.methods, to('methods')),
             h('span', {}, 'path'),
-            select('Comparison of the path', one.how, paths, to('how')),
+            select('Path comparison', one.how, paths, to('how')),
             text('Path', one.path, to('path'), { required: true }),
         ),
-        one.headers.map((two, place) => header(two, place, setHeader(place))),
-        tokens(one.others.JWT).map(words => h('p.hint', { key: words }, words)),
+        one.headers.map((two, index) => header(two, index, setHeader(index))),
+        tokens(one.others.JWT).map(line => h('p.hint', { key: line }, line)),
         h(
-            'div.words',
+            'div.snippets',
             {},
             h(
                 'button',
@@ -139,22 +139,22 @@ function permission(one, at, all, change) {
                 },
                 'Add a header',
             ),
-            at > 0 && h('button', { type: 'button', onclick: sooner }, 'Sooner'),
+            at > 0 && h('button', { type: 'button', onclick: moveUp }, 'Move up'),
             all.length > 1 && h('button', { type: 'button', onclick: () => set() }, 'Remove'),
         ),
     );
 }
 
-/** The fields. `change` gets the new list. */
+/** Renders the editor. `change` receives the new list of permissions. */
 export const editor = (all, change) =>
     h(
         'div.field',
         {},
         all.map((one, at) => permission(one, at, all, change)),
-        h('button', { type: 'button', onclick: () => change([...all, beginning()]) }, 'Add a permission'),
+        h('button', { type: 'button', onclick: () => change([...all, newPermission()]) }, 'Add a permission'),
         h(
             'p.hint',
             {},
-            'The first one that fits a request decides; the default when none does. Both services must speak HTTP: that stands in their service-defaults.',
+            'The first permission that matches a request applies; if none does, the default policy applies. Both services need an HTTP protocol in their service-defaults.',
         ),
     );

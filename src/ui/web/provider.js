@@ -1,15 +1,15 @@
-// A worker for scripts that the operator has chosen (`ui_config.metrics_provider_files`): they find out what is to know about the traffic
-// of a service, and reach neither the page nor its token.
+// Web worker that runs custom metrics provider scripts (`ui_config.metrics_provider_files`), isolated from the page and
+// its ACL token.
 
 const providers = {};
 let chosen = null;
 
-// they are written for a page
+// Provider scripts are written for a page and expect `window`.
 self.window = self;
 self.consul = { registerMetricsProvider: (name, provider) => void (providers[name] = provider) };
 
-/** Behaves like `fetch`. The page asks, since the agent's way to the metrics wants its token. */
-const ask = address =>
+/** A `fetch` replacement that goes through the page, because the metrics proxy needs the ACL token. */
+const proxyFetch = address =>
     new Promise((done, failed) => {
         const { port1, port2 } = new MessageChannel();
         port1.onmessage = ({ data: { status, type, text } }) =>
@@ -22,11 +22,11 @@ const ask = address =>
 function begin({ scripts, name, options, hasProxy }) {
     importScripts(scripts);
     if (!Object.hasOwn(providers, name)) throw new Error(`no script registers the provider ${name}`);
-    providers[name].init?.({ providerOptions: options ?? {}, metrics_proxy_enabled: hasProxy, fetch: ask });
+    providers[name].init?.({ providerOptions: options ?? {}, metrics_proxy_enabled: hasProxy, fetch: proxyFetch });
     return providers[name];
 }
 
-/** Calls a function of the provider. The first message says which one it is. */
+/** Calls a provider function. The first message also selects and initializes the provider. */
 onmessage = async ({ data: { settings, name, values }, ports: [port] }) => {
     try {
         chosen ??= begin(settings);

@@ -1,31 +1,31 @@
-// Conditions on HTTP requests in words. Intentions and routers have the same ones.
+// Describes HTTP request matchers, which intentions and service routers share.
 
-/** Ways to look at a path, by their names in the API. */
+/** Labels of the path matchers, by API field. */
 export const paths = { PathPrefix: 'begins with', PathExact: 'is', PathRegex: 'matches' };
 
-/** Ways to look at a header or a parameter. */
+/** Labels of the header and query parameter matchers, by API field. */
 export const comparisons = {
     Exact: 'is',
     Prefix: 'begins with',
     Suffix: 'ends with',
     Contains: 'contains',
     Regex: 'matches',
-    Present: 'is there',
+    Present: 'is present',
 };
 
-/** The one of some ways that a condition uses. */
-export const wayOf = (ways, condition) => Object.keys(ways).find(name => condition[name]);
+/** Returns the name of the matcher that a condition uses. */
+export const matcherOf = (matchers, condition) => Object.keys(matchers).find(name => condition[name]);
 
 function compared(what, condition) {
-    const how = wayOf(comparisons, condition) ?? 'Present';
-    const wanted = how === 'Present' ? '' : ` ${condition[how]}`;
-    return `${condition.Invert ? 'unless' : 'if'} ${what} ${condition.Name} ${comparisons[how]}${wanted}`;
+    const how = matcherOf(comparisons, condition) ?? 'Present';
+    const operand = how === 'Present' ? '' : ` ${condition[how]}`;
+    return `${condition.Invert ? 'unless' : 'if'} ${what} ${condition.Name} ${comparisons[how]}${operand}`;
 }
 
-/** What a request must be like, as a list of texts; an empty one for all requests. */
+/** Describes an HTTP match as a list of strings. The list is empty if every request matches. */
 export function conditions(http) {
     const { Methods: methods, Header: headers, QueryParam: parameters } = http ?? {};
-    const how = wayOf(paths, http ?? {});
+    const how = matcherOf(paths, http ?? {});
     const isEverywhere = how === 'PathPrefix' && http[how] === '/';
     return [
         methods?.length && methods.join(' or '),
@@ -35,9 +35,9 @@ export function conditions(http) {
     ].filter(Boolean);
 }
 
-/** Tokens that a request must carry. */
+/** Describes the JWTs that a request must carry. */
 export const tokens = jwt =>
     (jwt?.Providers ?? []).map(({ Name, VerifyClaims }) => {
         const claims = (VerifyClaims ?? []).map(({ Path, Value }) => `${Path?.join('.')} is ${Value}`);
-        return `with a token of ${Name}${claims.length ? ` in which ${claims.join(' and ')}` : ''}`;
+        return `with a JWT from ${Name}${claims.length ? ` in which ${claims.join(' and ')}` : ''}`;
     });

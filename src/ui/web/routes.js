@@ -1,10 +1,10 @@
-// Addresses and the pages behind them. A page is a file in views/ and a row here.
+// The route table. To add a page, add a file in views/ and a row here.
 
 import { root, scope, settings } from './api.js';
 
 /**
- * Below `/ui/:datacenter/`: pattern, file, name in the menu. `:x` is one part of an address, `*x` all of the rest (`*x/`: if it ends
- * with a slash). The first row that fits wins; an address of the reference's UI opens the page that shows the same thing.
+ * Routes under `/ui/:datacenter/`, as pattern, view file and menu label. `:x` matches one segment, `*x` the rest of the
+ * path, and `*x/` the rest if it ends with a slash. The first match wins. URLs of Consul's UI open the equivalent page.
  */
 const routes = [
     ['services', 'services', 'Services'],
@@ -21,7 +21,7 @@ const routes = [
     ['nodes/:node', 'node'],
     ['nodes/:node/:tab', 'node'],
     ['kv', 'keys', 'Keys'],
-    ['kv/*folder/', 'keys'],
+    ['kv/*prefix/', 'keys'],
     ['kv/*key', 'key'],
     ['intentions', 'intentions', 'Intentions'],
     ['intentions/create', 'intention'],
@@ -40,63 +40,63 @@ const routes = [
     ['routing-config/:service', 'routing'],
 ];
 
-/** The pages of the menu, as `[address, name]`. */
+/** The menu entries, as `[address, name]`. */
 export const menu = routes
     .filter(([pattern, , name]) => name && (settings.ACLsEnabled || pattern !== 'acls'))
     .map(([pattern, , name]) => [pattern, name]);
 
-/** Loads the code of a page. */
+/** Loads a view module. */
 export const load = file => import(`./views/${file}.js`);
 
-/** All files of pages: fetched when there is time, so that pages open while the agent is away. */
+/** All view files. They are preloaded when idle, so that navigation works while the agent is unreachable. */
 export const files = [...new Set(routes.map(([, file]) => file))];
 
 /**
- * A name as a part of an address, and back. Browsers take `.` and `..` for directions, also when their dots are escaped: such a name has
- * a slash before it, and so has one that looks like that already.
+ * Encodes and decodes a name as a URL segment. Browsers normalize `.` and `..` even if they are escaped, so those names
+ * get a leading slash, as do names that already look like that encoding.
  */
-const written = name => encodeURIComponent(/^[/]*\.{1,2}$/.test(name) ? `/${name}` : name);
-const read = part => decodeURIComponent(part).replace(/^[/](?=[/]*\.{1,2}$)/, '');
+const encodeSegment = name => encodeURIComponent(/^[/]*\.{1,2}$/.test(name) ? `/${name}` : name);
+const decodeSegment = part => decodeURIComponent(part).replace(/^[/](?=[/]*\.{1,2}$)/, '');
 
-function fit(pattern, parts) {
-    const place = {};
-    const wanted = pattern.split('/');
-    for (const [at, name] of wanted.entries()) {
+function matchRoute(pattern, parts) {
+    const params = {};
+    const segments = pattern.split('/');
+    for (const [at, name] of segments.entries()) {
         if (name[0] === '*') {
             const rest = parts.slice(at).join('/');
-            return wanted[at + 1] === undefined || !rest || /([/]|%2f)$/i.test(rest)
-                ? { ...place, [name.slice(1)]: read(rest) }
+            return segments[at + 1] === undefined || !rest || /([/]|%2f)$/i.test(rest)
+                ? { ...params, [name.slice(1)]: decodeSegment(rest) }
                 : null;
         }
         if (parts[at] === undefined || (name[0] !== ':' && name !== parts[at])) return null;
-        if (name[0] === ':') place[name.slice(1)] = read(parts[at]);
+        if (name[0] === ':') params[name.slice(1)] = decodeSegment(parts[at]);
     }
-    return parts.length === wanted.length || (parts.length === wanted.length + 1 && !parts.at(-1)) ? place : null;
+    return parts.length === segments.length || (parts.length === segments.length + 1 && !parts.at(-1)) ? params : null;
 }
 
-/** Where an address leads: `{ datacenter, file, place, section, query }`; without a `file` when there is no such page. */
+/** Matches a URL to `{ datacenter, file, params, section, query }`. `file` is missing if no route matches. */
 export function find(url) {
     const [datacenter, ...parts] = url.pathname.slice(root.pathname.length).split('/');
     const query = Object.fromEntries(url.searchParams);
-    const found = { datacenter: decodeURIComponent(datacenter), section: parts[0], query, place: {} };
+    const found = { datacenter: decodeURIComponent(datacenter), section: parts[0], query, params: {} };
     for (const [pattern, file] of routes) {
-        const place = fit(pattern, parts);
-        if (place) return { ...found, file, place };
+        const params = matchRoute(pattern, parts);
+        if (params) return { ...found, file, params };
     }
     return found;
 }
 
-/** The address of a page: `link`services/${name}`` */
+/** Template tag that builds a page URL: `link`services/${name}`` */
 export function link(parts, ...values) {
-    return `${root.pathname}${encodeURIComponent(scope.datacenter)}/${String.raw({ raw: parts }, ...values.map(written))}`;
+    return `${root.pathname}${encodeURIComponent(scope.datacenter)}/${String.raw({ raw: parts }, ...values.map(encodeSegment))}`;
 }
 
-/** The address that `/ui/`, `/ui/dc1` and bookmarks of very old versions (`/ui/#/dc1/services/web`) mean. */
-export function start(url) {
+/** Returns the redirect target for `/ui/`, `/ui/dc1` and legacy hash URLs such as `/ui/#/dc1/services/web`. */
+export function redirectTarget(url) {
     if (url.hash.startsWith('#/')) return new URL(url.hash.slice(2), root).href;
     const [datacenter, section] = url.pathname.slice(root.pathname.length).split('/');
     if (section) return null;
-    // there is nothing to set: what the reference's page of this name switches is always on
+    // There is no settings page: the option on Consul's is always enabled here.
     const isOwn = !datacenter || datacenter === 'settings';
     return `${root.pathname}${isOwn ? encodeURIComponent(settings.Datacenter) : datacenter}/services${url.search}`;
 }

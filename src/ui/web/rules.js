@@ -1,14 +1,14 @@
-// The language of rules, as far as an editor needs it: which words fit where, and what will be refused.
+// Editor for ACL policy rules, with snippets and basic linting.
 
 import { h } from './view.js';
 
 const levels = ['read', 'write', 'deny'];
 
-/** Rules about things with names: there is also the form for all names that begin with it. */
+/** Resources that take a name. Each also has a `_prefix` form. */
 const named = ['agent', 'event', 'key', 'node', 'query', 'service', 'session'];
 const plain = ['acl', 'keyring', 'mesh', 'operator', 'peering'];
 
-/** What people grant most, ready to be filled in. */
+/** Snippets for the most common rules. */
 const examples = [
     ['service', 'service "" {\n  policy = "write"\n}\n'],
     ['service_prefix', 'service_prefix "" {\n  policy = "read"\n}\n'],
@@ -23,7 +23,7 @@ const examples = [
     ['acl', 'acl = "read"\n'],
 ];
 
-/** Words and levels that the servers would pass over or refuse, with their lines. */
+/** Reports, by line, unknown keywords and access levels that the servers would ignore or reject. */
 export function problems(text) {
     if (/^\s*\{/.test(text)) return [];
     const known = new Set([...plain, ...named.flatMap(name => [name, `${name}_prefix`])]);
@@ -36,13 +36,13 @@ export function problems(text) {
         const isKnown = !word || known.has(word) || word === 'policy' || word === 'intentions';
         const fits = level === undefined || [...levels, 'list'].includes(level.toLowerCase());
         return [
-            !isKnown && `Line ${at + 1}: nothing is called ${word}`,
+            !isKnown && `Line ${at + 1}: unknown keyword ${word}`,
             !fits && `Line ${at + 1}: "${level}" is not read, write, deny or, for keys, list`,
         ].filter(Boolean);
     });
 }
 
-/** A text field for rules with the words that can be put in. */
+/** Renders a text area for rules, with buttons that insert snippets. */
 export function editor({ id, value, disabled, change }) {
     const put = text => () => {
         const field = document.getElementById(id);
@@ -50,7 +50,7 @@ export function editor({ id, value, disabled, change }) {
         const start = field.value.length + before.length;
         change(field.value + before + text);
         field.focus();
-        // the cursor goes where the name is missing
+        // Put the cursor between the quotes of the name.
         const at = text.indexOf('""');
         field.setSelectionRange(start + (at < 0 ? text.length : at + 1), start + (at < 0 ? text.length : at + 1));
     };
@@ -73,7 +73,7 @@ export function editor({ id, value, disabled, change }) {
             ),
         !disabled &&
             h(
-                'p.words',
+                'p.snippets',
                 {},
                 'Add: ',
                 examples.map(([name, text]) => h('button', { key: name, type: 'button', onclick: put(text) }, name)),

@@ -1,26 +1,26 @@
-// Everything by keyboard, the same in every view. Single keys do nothing while a field has the focus.
+// Keyboard shortcuts for all views. Single-key shortcuts are disabled while a form field has focus.
 
 import { dialog } from './dialog.js';
 import { palette } from './palette.js';
 import { h } from './view.js';
 
-const known = [
+const shortcuts = [
     ['/', 'filter the list'],
-    ['↓ ↑', 'go through the rows'],
-    ['Enter', 'open; in the filter, the first row'],
-    ['Esc', 'back; in the filter, clear it'],
+    ['↓ ↑', 'move between rows'],
+    ['Enter', 'open the row, or the first row from the filter'],
+    ['Esc', 'go back, or clear the filter'],
     ['Ctrl K', 'search everything'],
-    ['Ctrl Enter', 'save what is being edited'],
-    ['?', 'these keys'],
+    ['Ctrl Enter', 'save the current edit'],
+    ['?', 'show these shortcuts'],
 ];
 
 const help = () =>
-    dialog('question', 'Keys', ({ close }) => [
-        h('h2', {}, 'Keys'),
+    dialog('prompt', 'Keyboard shortcuts', ({ close }) => [
+        h('h2', {}, 'Keyboard shortcuts'),
         h(
             'dl.facts',
             {},
-            known.map(([key, what]) =>
+            shortcuts.map(([key, what]) =>
                 h(
                     'div',
                     { key },
@@ -39,7 +39,7 @@ const help = () =>
 const field = () => document.querySelector('main .filter input');
 const rows = () => [...document.querySelectorAll('main li a.name')];
 
-/** Moves the focus by a row, from the filter to the first. */
+/** Moves focus by one row, or between the filter and the first row. */
 function move(step) {
     const all = rows();
     const at = all.indexOf(document.activeElement.closest?.('li')?.querySelector('a.name'));
@@ -48,7 +48,7 @@ function move(step) {
     else if (step < 0) field()?.focus();
 }
 
-/** Listens for keys. `go` opens an address, `back` the page before. */
+/** Installs the key handler. `go` navigates to a URL, and `back` goes to the previous page. */
 export function listen({ go, back }) {
     addEventListener('keydown', event => {
         if ((event.ctrlKey || event.metaKey) && event.key.toLowerCase() === 'k') {

@@ -1,9 +1,9 @@
-// Several pages about the same thing, with links from one to the other.
+// Tab navigation between related pages.
 
 import { link } from './routes.js';
 import { h } from './view.js';
 
-/** Links to pages, as `[address, name]`. */
+/** Renders tabs from `[address, name]` pairs. */
 export const tabs = (label, pages, current) =>
     h(
         'nav.tabs',
@@ -13,7 +13,7 @@ export const tabs = (label, pages, current) =>
         ),
     );
 
-/** The name of a service above its pages; `tab` is the end of the current one's address. */
+/** Renders a service's heading and tabs. `tab` is the URL suffix of the current tab. */
 export function heading(service, tab = '') {
     const at = place => link`services/${service}` + place;
     const pages = [
@@ -22,5 +22,5 @@ export function heading(service, tab = '') {
         [at('/routing'), 'Routing'],
         [at('/intentions'), 'Intentions'],
     ];
-    return [h('h1', {}, service), tabs('About the service', pages, at(tab))];
+    return [h('h1', {}, service), tabs('Service pages', pages, at(tab))];
 }

@@ -1,55 +1,58 @@
-// Descriptions of elements, and the tree of the page made equal to them. What is there already stays: focus, selection, scroll positions,
-// open details. Texts are only ever text: there is no way to write markup.
+// A minimal virtual DOM. Existing nodes are reused, which preserves focus, selection, scroll positions and open
+// details. Strings always become text nodes, never markup, which prevents XSS.
 
 /**
- * An element to be. Children are elements, texts, numbers, lists of these; `null`, `false` and `undefined` hold a place free, so that
- * what follows keeps its identity. Attributes that begin with `on` are functions, `key` tells the items of a list apart, `made` is called
- * once with the new node. `h('p.quiet.small', ...)` has two classes.
+ * Creates a virtual node. Children are nodes, strings, numbers or arrays of these. `null`, `false` and `undefined`
+ * reserve a position, so that later siblings retain their identity. Attributes that start with `on` are event handlers,
+ * `key` identifies a list item, and `mounted` is called once with the new DOM node. `h('p.quiet.small', ...)` has two
+ * classes.
  */
 export function h(name, attributes, ...children) {
     const [tag, ...classes] = name.split('.');
-    const { key, made, ...rest } = attributes ?? {};
+    const { key, mounted, ...rest } = attributes ?? {};
     if (classes.length) rest.class = [...classes, rest.class].filter(Boolean).join(' ');
-    return { tag, key, made, attributes: rest, children };
+    return { tag, key, mounted, attributes: rest, children };
 }
 
-/** Makes the content of `node` what `children` describe. */
+/** Renders `children` as the content of `node`. */
 export function draw(node, ...children) {
     const active = document.activeElement;
     node.drawn = patch(node, node.drawn ?? new Map(), children);
     if (active !== document.activeElement && active?.isConnected) active.focus({ preventScroll: true });
 }
 
-/** Characters that turn around what follows them: a name could look like another one. */
-const turns = /[\u202a-\u202e\u2066-\u2069]/g;
-const visible = text => text.replace(turns, character => `‹U+${character.codePointAt(0).toString(16).toUpperCase()}›`);
+/** Unicode bidirectional controls, which could be used to spoof a name. */
+const bidiControls = /[\u202a-\u202e\u2066-\u2069]/g;
+const visible = text =>
+    text.replace(bidiControls, character => `‹U+${character.codePointAt(0).toString(16).toUpperCase()}›`);
 
-/** Children by their place, those of a nested list by their key in it. */
-function places(children, before = '', found = new Map()) {
+/** Flattens children into a map, keyed by position or by their `key` within a nested array. */
+function flatten(children, before = '', found = new Map()) {
     children.forEach((child, at) => {
         if (child == null || child === false || child === true) return;
-        const place = before + (child.key === undefined ? at : `:${child.key}`);
-        if (Array.isArray(child)) places(child, `${place}/`, found);
-        else found.set(place, typeof child === 'object' ? child : visible(String(child)));
+        const slot = before + (child.key === undefined ? at : `:${child.key}`);
+        if (Array.isArray(child)) flatten(child, `${slot}/`, found);
+        else found.set(slot, typeof child === 'object' ? child : visible(String(child)));
     });
     return found;
 }
 
 function patch(parent, before, children) {
     const after = new Map();
-    for (const [place, wanted] of places(children)) {
-        const old = before.get(place);
-        const fits = old && (typeof wanted === 'string' ? old.wanted.tag === undefined : old.wanted.tag === wanted.tag);
-        after.set(place, fits ? update(old, wanted) : make(wanted));
+    for (const [slot, vnode] of flatten(children)) {
+        const old = before.get(slot);
+        const isReusable =
+            old && (typeof vnode === 'string' ? old.vnode.tag === undefined : old.vnode.tag === vnode.tag);
+        after.set(slot, isReusable ? update(old, vnode) : make(vnode));
     }
     if (before.size) {
-        const kept = new Set(after.values());
-        for (const node of before.values()) if (!kept.has(node)) node.remove();
+        const retained = new Set(after.values());
+        for (const node of before.values()) if (!retained.has(node)) node.remove();
     }
     let next = parent.firstChild;
     for (const node of after.values()) {
         if (node !== next && next && node === next.nextSibling) {
-            // the one in between went further down: it comes back when it is its turn
+            // The node in between has moved down; it is inserted again when its turn comes.
             next.remove();
             next = node;
         }
@@ -59,42 +62,42 @@ function patch(parent, before, children) {
     return after;
 }
 
-const drawings = ['svg', 'path', 'circle'];
+const svgTags = ['svg', 'path', 'circle'];
 
-function make(wanted) {
-    if (typeof wanted === 'string') return Object.assign(document.createTextNode(wanted), { wanted });
-    const node = drawings.includes(wanted.tag)
-        ? document.createElementNS('http://www.w3.org/2000/svg', wanted.tag)
-        : document.createElement(wanted.tag);
-    node.wanted = wanted;
-    node.drawn = patch(node, new Map(), wanted.children);
-    for (const [name, value] of Object.entries(wanted.attributes)) set(node, name, value);
-    wanted.made?.(node);
+function make(vnode) {
+    if (typeof vnode === 'string') return Object.assign(document.createTextNode(vnode), { vnode });
+    const node = svgTags.includes(vnode.tag)
+        ? document.createElementNS('http://www.w3.org/2000/svg', vnode.tag)
+        : document.createElement(vnode.tag);
+    node.vnode = vnode;
+    node.drawn = patch(node, new Map(), vnode.children);
+    for (const [name, value] of Object.entries(vnode.attributes)) set(node, name, value);
+    vnode.mounted?.(node);
     return node;
 }
 
-/** Makes a node that was drawn what `wanted` describes: another element with the same name. */
-export function update(node, wanted) {
-    const was = node.wanted;
-    if (was === wanted) return node;
-    node.wanted = wanted;
-    if (typeof wanted === 'string') {
-        node.data = wanted;
+/** Updates a rendered node to match `vnode`, which must have the same tag. */
+export function update(node, vnode) {
+    const was = node.vnode;
+    if (was === vnode) return node;
+    node.vnode = vnode;
+    if (typeof vnode === 'string') {
+        node.data = vnode;
         return node;
     }
-    node.drawn = patch(node, node.drawn, wanted.children);
-    for (const name of Object.keys(was.attributes)) if (!(name in wanted.attributes)) set(node, name, null);
-    for (const [name, value] of Object.entries(wanted.attributes)) {
+    node.drawn = patch(node, node.drawn, vnode.children);
+    for (const name of Object.keys(was.attributes)) if (!(name in vnode.attributes)) set(node, name, null);
+    for (const [name, value] of Object.entries(vnode.attributes)) {
         if (value !== was.attributes[name]) set(node, name, value);
     }
     return node;
 }
 
-/** What people change themselves is a property: the attribute is only the first value. */
+/** User-editable state must be set as a DOM property, since the attribute is only the initial value. */
 const properties = ['value', 'checked', 'selected', 'indeterminate'];
 
 function set(node, name, value) {
-    // what a handler returns says nothing: `false` would stop the browser from doing its part
+    // Discard the handler's result, because returning `false` would prevent the default action.
     if (name.startsWith('on')) node[name] = value && (event => void value(event));
     else if (properties.includes(name)) {
         if (node[name] !== value) node[name] = value ?? '';

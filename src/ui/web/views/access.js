@@ -1,4 +1,4 @@
-// Who may do what: tokens, policies, roles, ways to log in, and what uses what.
+// The ACL lists: tokens, policies, roles, auth methods and binding rules.
 
 import { kinds } from '../access.js';
 import { filter, list, matching } from '../list.js';
@@ -7,16 +7,16 @@ import { link } from '../routes.js';
 import { tabs } from '../tabs.js';
 import { h } from '../view.js';
 
-/** `/acls` alone means the tokens. */
-const kindOf = place => kinds[place.kind] ?? kinds.tokens;
+/** `/acls` without a kind shows the tokens. */
+const kindOf = params => kinds[params.kind] ?? kinds.tokens;
 
-export const title = place => kindOf(place).many;
-export const live = place => kindOf(place).all;
-/** What refers to the things of this list. */
-export const more = place =>
-    place.kind === 'policies'
+export const title = params => kindOf(params).many;
+export const live = params => kindOf(params).all;
+/** Fetches the objects that can link to the listed ones. */
+export const more = params =>
+    params.kind === 'policies'
         ? { tokens: kinds.tokens.all, roles: kinds.roles.all }
-        : place.kind === 'roles'
+        : params.kind === 'roles'
           ? { tokens: kinds.tokens.all }
           : {};
 export const rights = () => ({ write: ['acl', '', 'write'] });
@@ -24,11 +24,11 @@ export const rights = () => ({ write: ['acl', '', 'write'] });
 const pages = Object.entries(kinds).map(([address, { many }]) => [address, many]);
 
 export function show(page) {
-    const current = page.place.kind ?? 'tokens';
-    const kind = kindOf(page.place);
+    const current = page.params.kind ?? 'tokens';
+    const kind = kindOf(page.params);
     const all = page.data.map(item => ({ ...item, users: users(page, current, item[kind.id]) }));
     const name = item => kind.name(item).toLowerCase();
-    const found = matching(all, page.query.filter ?? '', item => searched(kind, item)).sort((a, b) =>
+    const found = matching(all, page.query.filter ?? '', item => searchFields(kind, item)).sort((a, b) =>
         name(a) < name(b) ? -1 : 1,
     );
     return [
@@ -50,23 +50,23 @@ export function show(page) {
             name: 'grants',
             label: kind.many,
         }),
-        !found.length && h('p.empty', {}, all.length ? 'Nothing fits the filter.' : `There is no ${kind.one} yet.`),
+        !found.length && h('p.empty', {}, all.length ? 'Nothing matches the filter.' : `There is no ${kind.one} yet.`),
     ];
 }
 
 const linked = (kind, item) =>
     Object.entries(kind.uses(item)).flatMap(([other, all]) => (all ?? []).map(one => ({ other, ...one })));
 
-const searched = (kind, item) => ({
+const searchFields = (kind, item) => ({
     name: kind.name(item),
     id: item[kind.id],
-    about: kind.says(item).filter(Boolean).join('\n'),
+    about: kind.summary(item).filter(Boolean).join('\n'),
     policy: linked(kind, item)
         .map(({ Name }) => Name)
         .join('\n'),
 });
 
-/** How many tokens and roles have a policy, or tokens a role. */
+/** Counts the tokens and roles that link to a policy, or the tokens that link to a role. */
 function users(page, current, id) {
     const having = all =>
         Array.isArray(all)
@@ -78,12 +78,12 @@ function users(page, current, id) {
 }
 
 function row(current, kind, item) {
-    const says = kind.says(item).filter(Boolean);
+    const summary = kind.summary(item).filter(Boolean);
     return h(
         'div.line',
         {},
         h('a.name', { href: link`acls/${current}/${item[kind.id]}` }, kind.name(item)),
-        h('span.quiet', {}, says.join(', ')),
+        h('span.quiet', {}, summary.join(', ')),
         h(
             'span.tags',
             {},

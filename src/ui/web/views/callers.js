@@ -1,7 +1,7 @@
-// Who may call a service, and whom it may call.
+// The intentions tab of a service: those with it as destination, and as source.
 
 import { path } from '../api.js';
-import { fallback, key, matched, question, rest, row } from '../intentions.js';
+import { fallback, key, matched, checkForm, defaultPolicyNote, row } from '../intentions.js';
 import { list } from '../list.js';
 import { link } from '../routes.js';
 import { heading } from '../tabs.js';
@@ -17,10 +17,10 @@ export const more = ({ service }) => ({
 export const rights = ({ service }) => ({ write: ['intention', service, 'write'] });
 
 export function show(page) {
-    const { service } = page.place;
+    const { service } = page.params;
     const all = matched(page.data, service);
     const calls = matched(page.more.calls, service);
-    // of those that are about the same service the first decides
+    // For each destination, only the first intention applies.
     const isDecisive = ({ DestinationName: name }, at) =>
         name !== service && calls.findIndex(two => two.DestinationName === name) === at;
     const decisive = calls.filter(isDecisive);
@@ -29,16 +29,16 @@ export function show(page) {
         h(
             'div.tools',
             {},
-            h('h2', {}, 'Who may call it'),
+            h('h2', {}, 'As destination'),
             page.may.write && h('a.button', { href: link`services/${service}/intentions/create` }, 'New intention'),
         ),
-        list(page, all, { key, row, name: 'intentions', label: 'Who may call it' }),
-        !all.length && h('p.empty', {}, 'No intention is about its callers.'),
-        rest(all, page.more.fallback),
-        question(page, service),
+        list(page, all, { key, row, name: 'intentions', label: 'As destination' }),
+        !all.length && h('p.empty', {}, 'No intentions have this service as their destination.'),
+        defaultPolicyNote(all, page.more.fallback),
+        checkForm(page, service),
         decisive.length > 0 && [
-            h('h2', {}, 'Whom it may call'),
-            list(page, decisive, { key, row, name: 'calls', label: 'Whom it may call' }),
+            h('h2', {}, 'As source'),
+            list(page, decisive, { key, row, name: 'calls', label: 'As source' }),
         ],
     ];
 }

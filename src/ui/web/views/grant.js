@@ -1,47 +1,50 @@
-// One token, policy, role, auth method or binding rule: what it says, and the form that changes it.
+// Details and edit form of a token, policy, role, auth method or binding rule.
 
 import { get, put, scope, token } from '../api.js';
 import { kinds } from '../access.js';
 import { confirm } from '../dialog.js';
 import { attempt } from '../editor.js';
-import { copied, facts, icon, say } from '../parts.js';
-import { question } from '../may.js';
+import { copyable, detailList, icon, toast } from '../parts.js';
+import { permissionCheckForm } from '../authorize.js';
 import { link } from '../routes.js';
 import { editor } from '../rules.js';
 import { h } from '../view.js';
 
-const kindOf = place => kinds[place.kind];
-const isNew = place => place.id === 'create';
+const kindOf = params => kinds[params.kind];
+const isNew = params => params.id === 'create';
 
-export const title = place => (isNew(place) ? `New ${kindOf(place).one}` : kindOf(place).one);
-export const live = place => (isNew(place) ? kindOf(place).all : kindOf(place).at(place.id));
-/** What a form can refer to. */
-export const more = place =>
+export const title = params => (isNew(params) ? `New ${kindOf(params).one}` : kindOf(params).one);
+export const live = params => (isNew(params) ? kindOf(params).all : kindOf(params).at(params.id));
+/** Fetches the objects that the form can link to. */
+export const more = params =>
     Object.fromEntries(
-        kindOf(place)
+        kindOf(params)
             .fields.filter(field => field.links)
             .map(field => [field.links, kinds[field.links].all]),
     );
 export const rights = () => ({ write: ['acl', '', 'write'] });
 
 export function show(page) {
-    const { place, data, state } = page;
-    const kind = kindOf(place);
-    if (!isNew(place) && !data)
-        return [h('h1', {}, `No such ${kind.one}`), h('p', {}, h('a', { href: link`acls/${place.kind}` }, kind.many))];
-    state.draft ??= isNew(place) ? beginning(kind) : structuredClone(data);
+    const { params, data, state } = page;
+    const kind = kindOf(params);
+    if (!isNew(params) && !data)
+        return [h('h1', {}, `No such ${kind.one}`), h('p', {}, h('a', { href: link`acls/${params.kind}` }, kind.many))];
+    state.draft ??= isNew(params) ? initialDraft(kind) : structuredClone(data);
     const isFixed = !page.may.write || kind.isFixed?.(state.draft);
     return [
-        h('nav.crumbs', { 'aria-label': 'Above' }, h('a', { href: link`acls/${place.kind}` }, kind.many)),
-        h('h1', {}, isNew(place) ? title(place) : kind.name(data)),
-        !isNew(place) && about(page, kind, data),
+        h('nav.crumbs', { 'aria-label': 'Breadcrumb' }, h('a', { href: link`acls/${params.kind}` }, kind.many)),
+        h('h1', {}, isNew(params) ? title(params) : kind.name(data)),
+        !isNew(params) && about(page, kind, data),
         form(page, kind, isFixed),
-        place.kind === 'tokens' && data.SecretID && data.SecretID !== '<hidden>' && question(page, data.SecretID),
+        params.kind === 'tokens' &&
+            data.SecretID &&
+            data.SecretID !== '<hidden>' &&
+            permissionCheckForm(page, data.SecretID),
     ];
 }
 
-/** What a new one has before anybody types: the first of each choice. */
-const beginning = ({ fields }) =>
+/** Returns the initial draft of a new object, with the first option of each select field. */
+const initialDraft = ({ fields }) =>
     Object.fromEntries(fields.filter(({ options }) => options).map(({ name, options }) => [name, options[0]]));
 
 function about(page, kind, data) {
@@ -50,47 +53,47 @@ function about(page, kind, data) {
     const isOwn = isShown && secret === token.get();
     const reveal = () => ((page.state.secret = true), page.redraw());
     return [
-        h('p.summary', {}, kind.says(data).filter(Boolean).join(', ')),
+        h('p.summary', {}, kind.summary(data).filter(Boolean).join(', ')),
         kind.id !== 'Name' &&
-            facts([
-                [kind.id === 'AccessorID' ? 'Accessor ID' : 'ID', copied(data[kind.id])],
-                isShown && ['Secret', page.state.secret ? copied(secret) : h('button', { onclick: reveal }, 'Show')],
+            detailList([
+                [kind.id === 'AccessorID' ? 'Accessor ID' : 'ID', copyable(data[kind.id])],
+                isShown && ['Secret', page.state.secret ? copyable(secret) : h('button', { onclick: reveal }, 'Show')],
                 isOwn && ['', 'You are logged in with this token.'],
             ]),
     ];
 }
 
 function form(page, kind, isFixed) {
-    const { state, place } = page;
+    const { state, params } = page;
     const submit = async event => {
         event.preventDefault();
         const saved = await attempt(page, () => save(page, kind));
         if (!saved) return;
-        say('Saved');
+        toast('Saved');
         state.draft = undefined;
-        if (isNew(place)) page.go(link`acls/${place.kind}/${saved[kind.id]}`, true);
-        else page.again();
+        if (isNew(params)) page.go(link`acls/${params.kind}/${saved[kind.id]}`, true);
+        else page.refresh();
     };
-    const fields = kind.fields.filter(field => isNew(place) || field.name in state.draft || !field.first);
+    const fields = kind.fields.filter(field => isNew(params) || field.name in state.draft || !field.first);
     return h(
         'form.grant',
         { onsubmit: submit, autocomplete: 'off' },
-        fields.map(field => input(page, field, isFixed || (field.first && !isNew(place)))),
+        fields.map(field => input(page, field, isFixed || (field.first && !isNew(params)))),
         state.failure && h('p.notice', { role: 'alert' }, icon('critical'), ' ', state.failure),
         !isFixed &&
             h(
                 'div.buttons',
                 {},
-                h('button.main', {}, isNew(place) ? 'Create' : 'Save'),
-                !isNew(place) &&
-                    place.kind === 'tokens' &&
+                h('button.main', {}, isNew(params) ? 'Create' : 'Save'),
+                !isNew(params) &&
+                    params.kind === 'tokens' &&
                     h('button', { type: 'button', onclick: () => clone(page, kind) }, 'Clone'),
-                !isNew(place) && h('button.danger', { type: 'button', onclick: () => remove(page, kind) }, 'Delete…'),
+                !isNew(params) && h('button.danger', { type: 'button', onclick: () => remove(page, kind) }, 'Delete…'),
             ),
     );
 }
 
-/** Stores the draft, unless somebody has changed the same thing since it was read. */
+/** Saves the draft, unless the object was modified since it was read. */
 async function save(page, kind) {
     const { draft, texts = {} } = page.state;
     const body = { ...draft };
@@ -99,13 +102,11 @@ async function save(page, kind) {
         else if (field.write && field.name in texts)
             body[field.name] = field.write(texts[field.name], scope.datacenter);
     }
-    if (isNew(page.place)) return (await put(kind.make, body)).json();
-    const now = await get(kind.at(page.place.id));
+    if (isNew(page.params)) return (await put(kind.make, body)).json();
+    const now = await get(kind.at(page.params.id));
     if (now.ModifyIndex !== draft.ModifyIndex)
-        throw new Error(
-            'Somebody else has changed it since you opened it. Copy what you need and load the page again.',
-        );
-    return (await put(kind.at(page.place.id), body)).json();
+        throw new Error('It was modified since you opened it. Copy your changes and reload the page.');
+    return (await put(kind.at(page.params.id), body)).json();
 }
 
 function input(page, field, disabled) {
@@ -121,7 +122,7 @@ function input(page, field, disabled) {
         'aria-describedby': field.hint && `${id}-hint`,
     };
     const control = () => {
-        if (field.links) return chosen(page, field, disabled, id);
+        if (field.links) return linkPicker(page, field, disabled, id);
         if (field.rules) return editor({ id, disabled, value: draft[field.name] ?? '', change });
         if (field.options)
             return h(
@@ -159,8 +160,8 @@ function input(page, field, disabled) {
     );
 }
 
-/** Links to policies or roles: those that there are, and the others to choose from. */
-function chosen(page, field, disabled, id) {
+/** Renders the linked policies or roles, and a select for adding more. */
+function linkPicker(page, field, disabled, id) {
     const { draft } = page.state;
     const links = draft[field.name] ?? [];
     const all = Array.isArray(page.more[field.links]) ? page.more[field.links] : [];
@@ -197,7 +198,7 @@ function chosen(page, field, disabled, id) {
 
 async function clone(page, kind) {
     const copy = await attempt(page, async () =>
-        (await put(`${kind.at(page.place.id)}/clone`, { Description: `Copy of ${page.data.Description}` })).json(),
+        (await put(`${kind.at(page.params.id)}/clone`, { Description: `Copy of ${page.data.Description}` })).json(),
     );
     if (copy) page.go(link`acls/tokens/${copy.AccessorID}`);
 }
@@ -206,16 +207,16 @@ async function remove(page, kind) {
     const name = kind.name(page.data);
     const text = [
         {
-            tokens: 'Whoever uses it is refused at once.',
-            policies: 'Tokens and roles that have it lose what it allows.',
-            roles: 'Tokens that have it lose what it allows.',
-            'auth-methods': 'Its binding rules go with it, and all tokens that it gave.',
-            'binding-rules': 'Tokens that it gave stay as they are.',
-        }[page.place.kind],
+            tokens: 'Requests that use this token are denied immediately.',
+            policies: 'Linked tokens and roles lose its permissions.',
+            roles: 'Linked tokens lose its permissions.',
+            'auth-methods': 'This also deletes its binding rules and all tokens that it issued.',
+            'binding-rules': 'Tokens that were already issued are not affected.',
+        }[page.params.kind],
     ];
-    const act = () => put(kind.at(page.place.id), undefined, { method: 'DELETE' });
+    const act = () => put(kind.at(page.params.id), undefined, { method: 'DELETE' });
     if (await confirm({ title: `Delete ${name}?`, text, action: 'Delete', danger: true, act })) {
-        say(`${name} is gone`);
-        page.go(link`acls/${page.place.kind}`);
+        toast(`Deleted ${name}`);
+        page.go(link`acls/${page.params.kind}`);
     }
 }

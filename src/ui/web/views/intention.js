@@ -1,11 +1,11 @@
-// One intention: what it says, and the form that makes or changes it.
+// Details of an intention, and the form that creates or edits it.
 
 import { get, path, put } from '../api.js';
 import { confirm, field } from '../dialog.js';
 import { attempt } from '../editor.js';
-import { callerOf, effectOf, known, named, permissions, sentence } from '../intentions.js';
-import { copied, icon, say } from '../parts.js';
-import { beginning, editor, read, write } from '../permissions.js';
+import { sourceOf, effectOf, serviceOptions, serviceInput, permissions, describeIntention } from '../intentions.js';
+import { copyable, icon, toast } from '../parts.js';
+import { newPermission, editor, read, write } from '../permissions.js';
 import { link } from '../routes.js';
 import { h } from '../view.js';
 
@@ -17,7 +17,10 @@ const plain = text => {
     }
 };
 
-/** Who calls and who is called; nothing for a new one. The reference's addresses have partitions and namespaces in them. */
+/**
+ * Returns the source and destination, or nothing for a new intention. Consul's URLs also contain partitions and
+ * namespaces.
+ */
 function names({ source, destination, id }) {
     if (!id) return source && { source, destination };
     const parts = id.split(':').map(plain);
@@ -28,74 +31,81 @@ function names({ source, destination, id }) {
 
 const exact = ({ source, destination }) => path`connect/intentions/exact?source=${source}&destination=${destination}`;
 
-/** To the API a slash in a name is the end of a namespace: such names stand in the config entry alone. */
+/** The API treats a slash as a namespace separator, so names with one can be read only from the config entry. */
 const isInEntryAlone = ({ source, destination }) =>
     [source, destination].some(name => name?.replace(/^peer:[^/]*\//, '').includes('/'));
 
-/** The intention of a caller out of the config entry that holds all callers of a service. */
+/** Extracts one source's intention from a `service-intentions` config entry. */
 function inEntry({ Name, Sources }, { source }) {
     const found = Sources.map(({ Name: SourceName, Peer: SourcePeer, ...one }) => ({ ...one, SourceName, SourcePeer }));
-    const one = found.find(one => callerOf(one) === source);
+    const one = found.find(one => sourceOf(one) === source);
     return one && { ...one, DestinationName: Name };
 }
 
-export const title = place => (names(place) ? 'Intention' : 'New intention');
-export function live(place) {
-    const pair = names(place);
+export const title = params => (names(params) ? 'Intention' : 'New intention');
+export function live(params) {
+    const pair = names(params);
     if (pair && isInEntryAlone(pair)) return path`config/service-intentions/${pair.destination}`;
-    // addresses of old versions have an identifier; a new one needs names to choose from
-    return pair ? (pair.destination ? exact(pair) : path`connect/intentions/${place.id}`) : 'catalog/services';
+    // Legacy URLs contain an ID. A new intention needs service names to suggest.
+    return pair ? (pair.destination ? exact(pair) : path`connect/intentions/${params.id}`) : 'catalog/services';
 }
-export const rights = place => ({
-    write: ['intention', names(place)?.destination ?? place.service ?? '', 'write'],
+export const rights = params => ({
+    write: ['intention', names(params)?.destination ?? params.service ?? '', 'write'],
 });
 
 export function show(page) {
-    const pair = names(page.place);
+    const pair = names(page.params);
     const isNew = !pair;
     const isInEntry = !isNew && isInEntryAlone(pair);
     const stored = isNew ? null : isInEntry && page.data ? inEntry(page.data, pair) : page.data;
-    const above = page.place.service ? link`services/${page.place.service}/intentions` : link`intentions`;
-    const heading = [h('nav.crumbs', { 'aria-label': 'Above' }, h('a', { href: above }, 'Intentions'))];
-    if (!isNew && !stored)
-        return [heading, h('h1', {}, 'No such intention'), h('p', {}, 'Perhaps somebody deleted it.')];
-    heading.push(h('h1', {}, isNew ? 'New intention' : sentence(stored)));
+    const above = page.params.service ? link`services/${page.params.service}/intentions` : link`intentions`;
+    const heading = [h('nav.crumbs', { 'aria-label': 'Breadcrumb' }, h('a', { href: above }, 'Intentions'))];
+    if (!isNew && !stored) return [heading, h('h1', {}, 'No such intention'), h('p', {}, 'It may have been deleted.')];
+    heading.push(h('h1', {}, isNew ? 'New intention' : describeIntention(stored)));
     if (stored?.SourcePeer || isInEntry) return [heading, permissions(stored.Permissions), foreign(stored)];
     if (!page.may.write) return [heading, stored && [h('p', {}, stored.Description), permissions(stored.Permissions)]];
     return [heading, managed(stored), form(page, stored, above)];
 }
 
-/** Another program writes it, and will do so again. */
+/** Warns that an external tool manages the intention and may overwrite changes. */
 function managed(stored) {
     const owner = stored?.Meta?.['external-source'];
-    return owner && h('p.notice.warning', {}, icon('warning'), ` ${owner} keeps this one and may write over a change.`);
+    return (
+        owner &&
+        h(
+            'p.notice.warning',
+            {},
+            icon('warning'),
+            ` This intention is managed by ${owner}, which may overwrite your changes.`,
+        )
+    );
 }
 
-/** What the agent changes as a part of the whole entry alone. */
+/** Explains that the intention can be edited only through its config entry. */
 const foreign = ({ DestinationName: name, SourcePeer: peer }) => [
     h(
         'p',
         {},
-        peer ? 'The caller belongs to another cluster.' : 'There is a slash in a name.',
-        ' Such intentions are written as a config entry:',
+        peer ? 'The source is in a peered cluster.' : 'A service name contains a slash.',
+        ' Edit this intention in its config entry:',
     ),
-    h('p', {}, copied(`tribune config read -kind service-intentions -name ${name}`)),
+    h('p', {}, copyable(`tribune config read -kind service-intentions -name ${name}`)),
 ];
 
-/** An intention as the form has it. */
+/** Converts a stored intention to a form draft. */
 const draftOf = stored => ({
-    source: callerOf(stored),
+    source: sourceOf(stored),
     destination: stored.DestinationName,
     effect: effectOf(stored),
     permissions: read(stored.Permissions ?? []),
     description: stored.Description ?? '',
 });
 
-const effects = { allow: 'call it', deny: 'not call it', some: 'send it some requests' };
+const effects = { allow: 'Allow', deny: 'Deny', some: 'Use L7 permissions' };
 
 function form(page, stored, above) {
-    const { state, query, place } = page;
-    const { source = '', destination = place.service ?? '' } = query;
+    const { state, query, params } = page;
+    const { source = '', destination = params.service ?? '' } = query;
     const draft =
         state.draft ??
         draftOf(stored ?? { SourceName: source, DestinationName: destination, Action: 'allow', Description: '' });
@@ -108,29 +118,36 @@ function form(page, stored, above) {
     const submit = async event => {
         event.preventDefault();
         if (!(await attempt(page, () => save(draft, state.base ?? stored)))) return;
-        say('Saved');
+        toast('Saved');
         page.go(above);
     };
-    const hint = 'The name of a service, or * for all that no other intention is about.';
+    const hint = 'The name of a service, or * for all services that no other intention matches.';
     return h(
         'form.grant',
         { onsubmit: submit, autocomplete: 'off' },
         !stored && [
-            field({ ...named, name: 'source', label: 'Who calls', value: draft.source, hint, oninput: type('source') }),
             field({
-                ...named,
+                ...serviceInput,
+                name: 'source',
+                label: 'Source service',
+                value: draft.source,
+                hint,
+                oninput: type('source'),
+            }),
+            field({
+                ...serviceInput,
                 name: 'destination',
-                label: 'Who is called',
+                label: 'Destination service',
                 value: draft.destination,
                 oninput: type('destination'),
             }),
-            known(page.data),
+            serviceOptions(page.data),
         ],
         choice(draft, change),
         draft.effect === 'some' && editor(draft.permissions, all => change({ permissions: all })),
         field({
             name: 'description',
-            label: 'Why',
+            label: 'Description',
             value: draft.description,
             maxlength: '512',
             oninput: type('description'),
@@ -147,7 +164,7 @@ function form(page, stored, above) {
 
 function choice(draft, change) {
     const choose = effect => () =>
-        change({ effect, permissions: draft.permissions.length ? draft.permissions : [beginning()] });
+        change({ effect, permissions: draft.permissions.length ? draft.permissions : [newPermission()] });
     const option = ([effect, text]) => {
         const isImpossible = effect === 'some' && draft.destination.trim() === '*';
         return h(
@@ -161,41 +178,41 @@ function choice(draft, change) {
                 disabled: isImpossible,
                 onchange: choose(effect),
             }),
-            ` ${text}${isImpossible ? ': only for one service' : ''}`,
+            ` ${text}${isImpossible ? ' (not available for a wildcard destination)' : ''}`,
         );
     };
     return h(
         'fieldset.field.effects',
         {},
-        h('legend', {}, `${draft.source || 'The caller'} may`),
+        h('legend', {}, `Calls from ${draft.source || 'the source'}`),
         Object.entries(effects).map(option),
     );
 }
 
-/** What somebody else may have changed in the meantime. */
+/** Serializes the fields that are compared to detect a concurrent edit. */
 const content = one => one && JSON.stringify([one.Action, one.Permissions, one.Description]);
 
-/** Stores a draft that was begun with `base`; without one there must be no such intention yet. */
+/** Saves a draft that started from `base`. Without `base`, the intention must not exist yet. */
 async function save(draft, base) {
     const pair = { source: draft.source.trim(), destination: draft.destination.trim() };
     const now = await get(exact(pair)).catch(error => {
         if (error.status !== 404) throw error;
         return null;
     });
-    if (!base && now) throw new Error(`There is an intention about these two already: ${sentence(now)}.`);
+    if (!base && now) throw new Error(`An intention already exists for these services: ${describeIntention(now)}.`);
     if (content(now) !== content(base))
-        throw new Error('Somebody else has changed it since you opened it. Nothing is saved: load the page again.');
+        throw new Error('Not saved: the intention was modified since you opened it. Reload the page.');
     const effect = draft.effect === 'some' ? { Permissions: write(draft.permissions) } : { Action: draft.effect };
     return put(exact(pair), { SourceType: 'consul', Description: draft.description, ...effect });
 }
 
 async function remove(page, stored, above) {
-    const text = ['What is left decides about these calls, or the default.'];
-    const pair = { source: callerOf(stored), destination: stored.DestinationName };
+    const text = ['The remaining intentions or the default policy will apply to these calls.'];
+    const pair = { source: sourceOf(stored), destination: stored.DestinationName };
     const act = () => put(exact(pair), undefined, { method: 'DELETE' });
-    const title = `Delete “${sentence(stored)}”?`;
+    const title = `Delete “${describeIntention(stored)}”?`;
     if (await confirm({ title, text, action: 'Delete', danger: true, act })) {
-        say('Deleted');
+        toast('Deleted');
         page.go(above);
     }
 }

@@ -1,6 +1,15 @@
-// Who may call whom, in the whole datacenter.
+// The list of all intentions in the datacenter.
 
-import { callerOf, effectOf, fallback, key, question, rest, row, sentence } from '../intentions.js';
+import {
+    sourceOf,
+    effectOf,
+    fallback,
+    key,
+    checkForm,
+    defaultPolicyNote,
+    row,
+    describeIntention,
+} from '../intentions.js';
 import { filter, list, matching } from '../list.js';
 import { link } from '../routes.js';
 import { h } from '../view.js';
@@ -11,25 +20,29 @@ export const isEmpty = data => !data?.length;
 export const more = () => ({ services: 'catalog/services', fallback });
 export const rights = () => ({ write: ['intention', '', 'write'] });
 
-/** What is about one service stands together, as it is decided: the most exact one first, those for all services last. */
+/** Groups intentions by destination, with the wildcard last, and sorts each group by precedence. */
 function arranged(all) {
     const about = one => `${one.DestinationName === '*' ? 1 : 0}${one.DestinationName}`;
     return [...all].sort((a, b) => (about(a) < about(b) ? -1 : about(a) > about(b) ? 1 : b.Precedence - a.Precedence));
 }
 
-const searched = one => ({
-    source: callerOf(one),
+const searchFields = one => ({
+    source: sourceOf(one),
     destination: one.DestinationName,
     action: effectOf(one),
-    about: `${sentence(one)}\n${one.Description ?? ''}`,
+    about: `${describeIntention(one)}\n${one.Description ?? ''}`,
 });
 
 export function show(page) {
     const all = page.data ?? [];
-    const found = matching(arranged(all), page.query.filter ?? '', searched);
+    const found = matching(arranged(all), page.query.filter ?? '', searchFields);
     return [
         h('h1', {}, 'Intentions'),
-        h('p.summary', {}, 'They say which services of the mesh may call each other. The most exact one decides.'),
+        h(
+            'p.summary',
+            {},
+            'Intentions control which services in the mesh may call each other. The most specific one applies.',
+        ),
         h(
             'div.tools',
             {},
@@ -37,8 +50,8 @@ export function show(page) {
             page.may.write && h('a.button', { href: link`intentions/create` }, 'New intention'),
         ),
         list(page, found, { key, row, name: 'intentions', label: 'Intentions' }),
-        !found.length && h('p.empty', {}, all.length ? 'No intention fits the filter.' : 'There are no intentions.'),
-        rest(all, page.more.fallback, true),
-        question(page),
+        !found.length && h('p.empty', {}, all.length ? 'No intention matches the filter.' : 'There are no intentions.'),
+        defaultPolicyNote(all, page.more.fallback, true),
+        checkForm(page),
     ];
 }

@@ -1,12 +1,12 @@
-// One node: its own checks, what runs on it, who holds locks from there. Of a node of another cluster is shown what that one tells.
+// A node: its checks, services and sessions. For a node in a peered cluster, shows the imported data.
 
 import { path, settings } from '../api.js';
-import { endSession, maintain, remove } from '../actions.js';
-import { checks, dated, reasons } from '../checks.js';
+import { destroySession, setMaintenance, remove } from '../actions.js';
+import { checks, withSince, checkSummaries } from '../checks.js';
 import { keyLink } from '../crumbs.js';
-import { failing, sorted, worst } from '../health.js';
+import { failing, sorted, worstState } from '../health.js';
 import { list } from '../list.js';
-import { copied, count, facts, icon, state, tag, value } from '../parts.js';
+import { copyable, count, detailList, icon, state, tag, value } from '../parts.js';
 import { link } from '../routes.js';
 import { h } from '../view.js';
 
@@ -19,12 +19,12 @@ export const more = ({ node, peer }) =>
         sessions: path`session/node/${node}`,
         since: path`internal/ui/since?node=${node}`,
     };
-/** Sessions whose locks are shown. */
-const SHOWN = 20;
+/** Maximum number of sessions whose locks are fetched. */
+const MAX_SHOWN = 20;
 export const after = ({ sessions }) =>
     Object.fromEntries(
         listed(sessions)
-            .slice(0, SHOWN)
+            .slice(0, MAX_SHOWN)
             .map(({ ID }) => [ID, path`internal/ui/keys/?session=${ID}`]),
     );
 export const rights = ({ node, peer }) =>
@@ -37,27 +37,27 @@ export const rights = ({ node, peer }) =>
           };
 
 export function show(page) {
-    if (!page.data) return missing(page.place.node);
-    const node = { ...page.data, Checks: dated(page.data.Checks, page.more.since) };
+    if (!page.data) return missing(page.params.node);
+    const node = { ...page.data, Checks: withSince(page.data.Checks, page.more.since) };
     const own = node.Checks.filter(check => !check.ServiceID);
-    const wrong = failing(own);
-    const right = own.filter(check => check.Status === 'passing');
+    const failingChecks = failing(own);
+    const passingChecks = own.filter(check => check.Status === 'passing');
     return [
         h('h1', {}, node.Node),
         h(
             'p.summary',
             {},
-            state(worst(own)),
+            state(worstState(own)),
             node.PeerName && h('a', { href: link`peers/${node.PeerName}` }, `cluster ${node.PeerName}`),
-            copied(node.Address),
+            copyable(node.Address),
             node.Meta?.['consul-version'] && `version ${node.Meta['consul-version']}`,
         ),
-        checks(wrong),
-        // who comes for the sessions finds them first
-        page.place.tab === 'lock-sessions' && sessions(page),
+        checks(failingChecks),
+        // Sessions come first when the URL points at them.
+        page.params.tab === 'lock-sessions' && sessions(page),
         services(page, node),
-        page.place.tab !== 'lock-sessions' && sessions(page),
-        right.length > 0 && [h('h2', {}, 'Passing checks'), checks(right)],
+        page.params.tab !== 'lock-sessions' && sessions(page),
+        passingChecks.length > 0 && [h('h2', {}, 'Passing checks'), checks(passingChecks)],
         about(node),
         page.may.write && actions(page, node),
     ];
@@ -73,13 +73,13 @@ function missing(name) {
 
 function services(page, node) {
     const of = id => node.Checks.filter(check => check.ServiceID === id);
-    // what fails on a node takes down all that runs there
+    // A failing node check affects every service on the node.
     const own = of('');
     const all = sorted(
         node.Services.map(service => ({
             ...service,
             checks: of(service.ID),
-            state: worst([...own, ...of(service.ID)]),
+            state: worstState([...own, ...of(service.ID)]),
         })),
         service => service.state,
         service => service.ID,
@@ -96,9 +96,9 @@ function services(page, node) {
                       { href: link`services/${service.Service}/instances/${node.Node}/${service.ID}` },
                       service.ID,
                   ),
-            copied(`${service.Address || node.Address}:${service.Port}`),
+            copyable(`${service.Address || node.Address}:${service.Port}`),
             h('span.tags', {}, service.Tags?.map(tag)),
-            reasons(failing(service.checks)),
+            checkSummaries(failing(service.checks)),
         );
     return [
         h('h2', {}, count(all.length, 'service')),
@@ -106,9 +106,9 @@ function services(page, node) {
     ];
 }
 
-const listed = answer => (Array.isArray(answer) ? answer : []);
+const listed = response => (Array.isArray(response) ? response : []);
 
-/** Keys that a session has locked. */
+/** Renders the keys that a session has locked. */
 function held(locks) {
     const key = ({ Key }) => h('a.tag', { key: Key, href: keyLink(Key) }, Key);
     return h(
@@ -116,8 +116,8 @@ function held(locks) {
         {},
         icon('lock'),
         ' ',
-        locks.length ? locks.slice(0, SHOWN).map(key) : h('span.quiet', {}, 'no locks'),
-        locks.length > SHOWN && `and ${locks.length - SHOWN} more`,
+        locks.length ? locks.slice(0, MAX_SHOWN).map(key) : h('span.quiet', {}, 'no locks'),
+        locks.length > MAX_SHOWN && `and ${locks.length - MAX_SHOWN} more`,
     );
 }
 
@@ -128,12 +128,12 @@ function sessions(page) {
         h(
             'div.line',
             {},
-            h('span.name', {}, session.Name || 'without a name'),
-            copied(session.ID),
-            h('span.quiet', {}, session.TTL && `ends ${session.TTL} after its last sign of life`),
+            h('span.name', {}, session.Name || 'Unnamed'),
+            copyable(session.ID),
+            h('span.quiet', {}, session.TTL && `TTL ${session.TTL}`),
             h('span.quiet', {}, session.Behavior === 'delete' ? 'deletes its keys' : 'releases its keys'),
             held(session.locks),
-            page.may.session && h('button', { onclick: () => endSession(page, session) }, 'End…'),
+            page.may.session && h('button', { onclick: () => destroySession(page, session) }, 'Destroy…'),
         );
     return [
         h('h2', {}, count(all.length, 'session')),
@@ -141,8 +141,8 @@ function sessions(page) {
     ];
 }
 
-/** What DNS names of other clusters have before the domain. */
-const place = ({ PeerName: peer }) => (peer ? `${peer}.peer.` : '');
+/** Returns the peer labels that precede the domain in a peered node's DNS name. */
+const peerLabels = ({ PeerName: peer }) => (peer ? `${peer}.peer.` : '');
 
 function about(node) {
     const meta = Object.entries(node.Meta ?? {}).filter(([, text]) => text);
@@ -151,17 +151,17 @@ function about(node) {
         'section',
         {},
         h('h2', {}, 'About'),
-        facts([
-            ['DNS', copied(`${node.Node}.node.${place(node)}${settings.Domain ?? 'consul'}`)],
-            node.ID && ['ID', copied(node.ID)],
-            ...addresses.map(([name, address]) => [name, copied(address)]),
+        detailList([
+            ['DNS', copyable(`${node.Node}.node.${peerLabels(node)}${settings.Domain ?? 'consul'}`)],
+            node.ID && ['ID', copyable(node.ID)],
+            ...addresses.map(([name, address]) => [name, copyable(address)]),
             ...meta.map(([name, text]) => [name, value(text)]),
         ]),
     );
 }
 
 function actions(page, node) {
-    const isClosed = node.Checks.some(check => check.CheckID === '_node_maintenance');
+    const inMaintenance = node.Checks.some(check => check.CheckID === '_node_maintenance');
     const take = async () => {
         const target = { node, services: node.Services.map(service => service.ID), checks: node.Checks };
         if (await remove(page, target)) page.go(link`nodes`);
@@ -171,8 +171,8 @@ function actions(page, node) {
         {},
         h(
             'button',
-            { onclick: () => maintain(page, { node, checks: node.Checks, enable: !isClosed }) },
-            isClosed ? 'End maintenance' : 'Maintenance…',
+            { onclick: () => setMaintenance(page, { node, checks: node.Checks, enable: !inMaintenance }) },
+            inMaintenance ? 'End maintenance' : 'Maintenance…',
         ),
         h('button.danger', { onclick: take }, 'Remove…'),
     );

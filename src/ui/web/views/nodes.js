@@ -1,10 +1,10 @@
-// All nodes: what is wrong with them first, then where they are and what they carry.
+// The list of nodes, unhealthy ones first.
 
 import { remove } from '../actions.js';
-import { reasons } from '../checks.js';
-import { checkState, failing, sorted, worst } from '../health.js';
+import { checkSummaries } from '../checks.js';
+import { checkState, failing, sorted, worstState } from '../health.js';
 import { choices, filter, list, matching } from '../list.js';
-import { copied, count, state, states } from '../parts.js';
+import { copyable, count, state, states } from '../parts.js';
 import { link } from '../routes.js';
 import { h } from '../view.js';
 
@@ -14,14 +14,14 @@ export const isEmpty = data => !data?.length;
 export const more = () => ({ leader: 'status/leader' });
 export const rights = () => ({ write: ['node', '', 'write'] });
 
-/** State of a machine: checks of its services are theirs. */
-const stateOf = node => worst(node.Checks.filter(check => !check.ServiceID));
+/** Returns a node's state, ignoring service checks. */
+const stateOf = node => worstState(node.Checks.filter(check => !check.ServiceID));
 const nameOf = node => node.Node;
-/** Other clusters may have nodes of the same name. */
+/** Includes the peer, since peered clusters may have nodes with the same name. */
 const keyOf = ({ Node: node, PeerName: peer }) => (peer ? `${peer}/${node}` : node);
 const linkOf = ({ Node: node, PeerName: peer }) => (peer ? link`peers/${peer}/nodes/${node}` : link`nodes/${node}`);
 
-const searched = node => ({
+const searchFields = node => ({
     node: node.Node,
     cluster: node.PeerName ?? '',
     address: node.Address,
@@ -34,7 +34,7 @@ const searched = node => ({
 
 export function show(page) {
     const nodes = sorted(page.data, stateOf, nameOf);
-    const found = matching(nodes, page.query.filter ?? '', searched);
+    const found = matching(nodes, page.query.filter ?? '', searchFields);
     const { status } = page.query;
     const chosen = status ? found.filter(node => stateOf(node) === status) : found;
     const kinds = Object.entries(states).map(([name, word]) => [
@@ -61,7 +61,7 @@ export function show(page) {
             { key: keyOf, row: node => row(page, node), name: 'nodes', label: 'Nodes' },
         ),
         !chosen.length &&
-            h('p.empty', {}, nodes.length ? 'No node fits the filter.' : 'Your token may not see any node.'),
+            h('p.empty', {}, nodes.length ? 'No node matches the filter.' : 'Your token may not see any node.'),
     ];
 }
 
@@ -71,17 +71,17 @@ function row(page, node) {
     const bad = new Set(node.Checks.filter(isFailing).map(({ ServiceID }) => ServiceID)).size;
     const dead = wrong.some(check => check.CheckID === 'serfHealth' && check.Status === 'critical');
     const target = { node, services: node.Services.map(service => service.ID), checks: node.Checks };
-    const take = async () => (await remove(page, target)) && page.again();
+    const take = async () => (await remove(page, target)) && page.refresh();
     return h(
         'div.line',
         {},
         state(stateOf(node), true),
         h('a.name', { href: linkOf(node) }, node.Node, node.leads && h('span.tag', {}, 'leader')),
         node.PeerName && h('span.tag', {}, `cluster ${node.PeerName}`),
-        h('span.address', {}, copied(node.Address)),
+        h('span.address', {}, copyable(node.Address)),
         h('span.amount', {}, count(node.Services.length, 'service'), bad > 0 && `, ${bad} failing`),
         h('span.quiet', {}, node.Meta?.['consul-version']),
         dead && !node.PeerName && page.may.write && h('button', { onclick: take }, 'Remove…'),
-        reasons(wrong),
+        checkSummaries(wrong),
     );
 }

@@ -1,8 +1,8 @@
-// Where requests to a service go: its router, splitter and resolver, and those of the services that they lead to.
+// The discovery chain of a service: its routers, splitters and resolvers.
 
 import { path, settings } from '../api.js';
-import { healthy, share, worst } from '../health.js';
-import { copied, icon } from '../parts.js';
+import { healthy, healthyLabel, worstState } from '../health.js';
+import { copyable, icon } from '../parts.js';
 import { conditions } from '../requests.js';
 import { link } from '../routes.js';
 import { heading } from '../tabs.js';
@@ -11,14 +11,14 @@ import { h } from '../view.js';
 export const title = ({ service }) => service;
 export const live = ({ service }) => path`discovery-chain/${service}`;
 
-/** Targets whose instances are counted. */
-const COUNTED = 20;
+/** Maximum number of targets whose instances are counted. */
+const MAX_COUNTED_TARGETS = 20;
 
-/** Instances of the targets; those of other datacenters and clusters are theirs to tell. */
-export function more(place, data) {
+/** Fetches the instances of local targets. Those in other datacenters or peers are not counted. */
+export function more(params, data) {
     const { Datacenter, Targets } = data?.Chain ?? {};
     const own = Object.values(Targets ?? {}).filter(one => one.Datacenter === Datacenter && !one.Peer);
-    return Object.fromEntries(own.slice(0, COUNTED).map(one => [one.ID, instances(one)]));
+    return Object.fromEntries(own.slice(0, MAX_COUNTED_TARGETS).map(one => [one.ID, instances(one)]));
 }
 
 function instances({ Service, Subset }) {
@@ -28,10 +28,10 @@ function instances({ Service, Subset }) {
 }
 
 export function show(page) {
-    const { service } = page.place;
+    const { service } = page.params;
     const chain = page.data?.Chain;
     const top = heading(service, '/routing');
-    if (!chain) return [top, h('p.empty', {}, 'The servers know no way to it.')];
+    if (!chain) return [top, h('p.empty', {}, 'This service has no discovery chain.')];
     const kinds = new Set(Object.values(chain.Nodes ?? {}).map(({ Type }) => Type));
     const entries = ['router', 'splitter', 'resolver'].filter(kind => kinds.has(kind));
     return [
@@ -39,39 +39,39 @@ export function show(page) {
         h(
             'p.summary',
             {},
-            h('span', {}, `Where requests of the mesh to ${service} go`),
+            h('span', {}, `Routing of mesh requests to ${service}`),
             h('span', {}, `protocol ${chain.Protocol}`),
         ),
-        h('div.chain', {}, step({ page, chain, left: { steps: MOST } }, chain.StartNode)),
+        h('div.chain', {}, step({ page, chain, left: { steps: MAX_CHAIN_NODES } }, chain.StartNode)),
         chain.Default
-            ? h('p.quiet', {}, 'No config entry says otherwise.')
+            ? h('p.quiet', {}, 'Default routing: no config entries apply.')
             : h(
                   'p.quiet',
                   {},
-                  'This comes from config entries: ',
+                  'Defined by these config entries: ',
                   entries.map(kind =>
-                      h('div', { key: kind }, copied(`tribune config read -kind service-${kind} -name ${service}`)),
+                      h('div', { key: kind }, copyable(`tribune config read -kind service-${kind} -name ${service}`)),
                   ),
               ),
     ];
 }
 
-/** Steps that are drawn: services can be reached by many ways. */
-const MOST = 300;
+/** Maximum number of chain nodes rendered, since a node can be reached by many paths. */
+const MAX_CHAIN_NODES = 300;
 
-/** What happens at a step of the chain, and behind it. */
+/** Renders a chain node and its successors. */
 function step(context, id) {
     const node = context.chain.Nodes?.[id];
     if (!node || context.left.steps-- <= 0) return h('p.quiet', {}, 'and more');
     return { router, splitter, resolver }[node.Type]?.(context, node) ?? null;
 }
 
-/** How a route changes what it lets through. */
+/** Describes a route's rewrite, timeout and retry settings. */
 function changes({ PrefixRewrite, RequestTimeout, NumRetries } = {}) {
     return [
-        PrefixRewrite && `the beginning of the path becomes ${PrefixRewrite}`,
-        RequestTimeout && RequestTimeout !== '0s' && `${RequestTimeout} for the answer`,
-        NumRetries && `tried ${NumRetries + 1} times`,
+        PrefixRewrite && `prefix rewritten to ${PrefixRewrite}`,
+        RequestTimeout && RequestTimeout !== '0s' && `request timeout ${RequestTimeout}`,
+        NumRetries && `up to ${NumRetries + 1} attempts`,
     ].filter(Boolean);
 }
 
@@ -95,7 +95,7 @@ function router(context, { Routes: routes }) {
 
 function splitter(context, { Splits: splits }) {
     const row = ({ Weight, NextNode }, at) =>
-        h('li', { key: at }, h('p.way', {}, h('b', {}, `${Weight} %`), ' of them'), step(context, NextNode));
+        h('li', { key: at }, h('p.way', {}, h('b', {}, `${Weight} %`), ' of requests'), step(context, NextNode));
     return h('ul', {}, splits.map(row));
 }
 
@@ -106,22 +106,22 @@ function resolver(context, { Resolver: { Target, Failover, ConnectTimeout }, Loa
         h(
             'p.quiet',
             {},
-            [policy && `${policy} between instances`, ConnectTimeout && `${ConnectTimeout} to connect`]
+            [policy && `${policy} load balancing`, ConnectTimeout && `connect timeout ${ConnectTimeout}`]
                 .filter(Boolean)
                 .join(', '),
         ),
         Failover?.Targets?.map(id =>
-            h('div.failover', { key: id }, h('p.way', {}, 'while none of these is healthy'), target(context, id)),
+            h('div.failover', { key: id }, h('p.way', {}, 'failover if none is healthy'), target(context, id)),
         ),
     ];
 }
 
-/** Some instances, and how many of them are healthy. */
+/** Renders a target and its number of healthy instances. */
 function target({ page, chain }, id) {
     const { Service, ServiceSubset, Subset, Datacenter, Peer } = chain.Targets[id] ?? { Service: id };
     const found = page.more[id];
     const isHere = Datacenter === chain.Datacenter && !Peer;
-    const states = Array.isArray(found) ? found.map(({ Checks }) => worst(Checks)) : [];
+    const states = Array.isArray(found) ? found.map(({ Checks }) => worstState(Checks)) : [];
     const good = healthy(states);
     const name = isHere ? h('a.name', { href: link`services/${Service}` }, Service) : h('b', {}, Service);
     return h(
@@ -134,7 +134,9 @@ function target({ page, chain }, id) {
         name,
         ' ',
         ServiceSubset && h('span.tag', { title: Subset?.Filter }, ServiceSubset),
-        Peer ? ` in the cluster ${Peer}` : !isHere && ` in ${Datacenter}`,
-        isHere && Array.isArray(found) && ` ${states.length ? share(good, states.length) : 'no instance in the mesh'}`,
+        Peer ? ` in peer ${Peer}` : !isHere && ` in ${Datacenter}`,
+        isHere &&
+            Array.isArray(found) &&
+            ` ${states.length ? healthyLabel(good, states.length) : 'no instance in the mesh'}`,
     );
 }

@@ -1,11 +1,11 @@
-// The registry itself: who leads, how many servers may still fail, a copy of everything to take away.
+// The servers: Raft leader, failure tolerance, Autopilot settings and snapshot download.
 
-import { ask, scope } from '../api.js';
+import { request, scope } from '../api.js';
 import { download } from '../bytes.js';
 import { confirm } from '../dialog.js';
 import { attempt } from '../editor.js';
 import { list } from '../list.js';
-import { ago, clock, copied, count, facts, icon, say, state } from '../parts.js';
+import { ago, clock, copyable, count, detailList, icon, toast, state } from '../parts.js';
 import { link } from '../routes.js';
 import { h } from '../view.js';
 
@@ -16,7 +16,7 @@ export const rights = () => ({ write: ['operator', '', 'write'], snapshot: ['acl
 
 const stateOf = server => (server.Healthy ? 'passing' : 'critical');
 
-export function sign({ data }) {
+export function badge({ data }) {
     return Object.values(data?.Servers ?? {}).every(server => server.Healthy) ? '' : '✕';
 }
 
@@ -40,23 +40,25 @@ export function show(page) {
                 h(
                     'button',
                     { onclick: () => save(page), disabled: page.state.busy },
-                    page.state.busy ? 'Reading the snapshot…' : 'Download a snapshot',
+                    page.state.busy ? 'Downloading the snapshot…' : 'Download a snapshot',
                 ),
             page.may.write &&
                 servers.length > 1 &&
-                h('button', { onclick: () => transfer(page, servers) }, 'Transfer the leadership…'),
+                h('button', { onclick: () => transfer(page, servers) }, 'Transfer leadership…'),
         ),
         page.state.failure && h('p.notice', { role: 'alert' }, icon('critical'), ' ', page.state.failure),
         autopilot(page.more.autopilot),
     ];
 }
 
-/** What another failure would mean. */
+/** Describes the failure tolerance. */
 function tolerance({ FailureTolerance: more }, all) {
-    if (more > 0) return h('span', {}, `${count(more, 'more server')} may fail before the cluster stops`);
+    if (more > 0) return h('span', {}, `${count(more, 'more server')} can fail without losing quorum`);
     const what =
-        all === 1 ? 'If it fails, everything stops.' : 'If another one fails, nothing can be written any more.';
-    const why = all < 3 ? 'Of three servers one may fail.' : 'Bring the failed ones back first.';
+        all === 1
+            ? 'If it fails, the cluster is unavailable.'
+            : 'If another server fails, the cluster will lose quorum.';
+    const why = all < 3 ? 'Three servers can tolerate one failure.' : 'Restore the failed servers first.';
     return h('span.state.warning', {}, icon('warning'), ` ${what} ${why}`);
 }
 
@@ -68,7 +70,7 @@ function row(server) {
         state(stateOf(server)),
         h('a.name', { href: link`nodes/${server.Name}` }, server.Name),
         h('span', {}, role),
-        copied(server.Address),
+        copyable(server.Address),
         h('span.quiet', {}, server.Version),
         h('span.quiet', {}, server.NodeStatus === 'alive' ? contact(server) : server.NodeStatus),
     );
@@ -77,19 +79,19 @@ function row(server) {
 const contact = ({ Status, LastContact, StableSince }) =>
     Status === 'leader'
         ? `stable since ${clock(StableSince)}, ${ago(StableSince)}`
-        : `heard the leader ${rounded(LastContact)} ago`;
+        : `last leader contact ${rounded(LastContact)} ago`;
 
-/** A duration as the API writes it, without its fraction: `19ms` of `19.007029ms`. */
+/** Drops the fraction of a Go duration: `19.007029ms` becomes `19ms`. */
 const rounded = duration => duration.replace(/\.\d+/g, '');
 
-/** The archive of `tribune snapshot save`. */
+/** Downloads a snapshot, like `tribune snapshot save`. */
 async function save(page) {
     page.state.busy = true;
     page.redraw();
     await attempt(page, async () => {
-        const archive = await (await ask('snapshot')).blob();
+        const archive = await (await request('snapshot')).blob();
         download(`${scope.datacenter}-${new Date().toISOString().slice(0, 16).replace(/\D/g, '-')}.snap`, archive);
-        say('The snapshot is among your downloads');
+        toast('Snapshot downloaded');
     });
     page.state.busy = false;
     page.redraw();
@@ -104,15 +106,16 @@ async function transfer(page, servers) {
         h(
             'select',
             { id: 'next', name: 'id' },
-            h('option', { value: '' }, 'whichever is best'),
+            h('option', { value: '' }, 'Choose automatically'),
             others.map(({ ID, Name }) => h('option', { key: ID, value: ID }, Name)),
         ),
     );
-    const text = ['Writes wait for a moment, nothing is lost.', choice];
-    const act = ({ id }) => ask('operator/raft/transfer-leader', { method: 'POST', query: { id: id || undefined } });
-    if (await confirm({ title: 'Transfer the leadership', text, action: 'Transfer', act })) {
-        say('Another server leads');
-        page.again();
+    const text = ['Writes pause briefly during the transfer. No data is lost.', choice];
+    const act = ({ id }) =>
+        request('operator/raft/transfer-leader', { method: 'POST', query: { id: id || undefined } });
+    if (await confirm({ title: 'Transfer leadership', text, action: 'Transfer', act })) {
+        toast('Leadership transferred');
+        page.refresh();
     }
 }
 
@@ -120,16 +123,16 @@ function autopilot(settings) {
     if (!settings?.LastContactThreshold) return null;
     return [
         h('h2', {}, 'Autopilot'),
-        facts([
+        detailList([
             [
                 'Dead servers',
-                settings.CleanupDeadServers ? 'are removed when a new one joins' : 'stay until somebody removes them',
+                settings.CleanupDeadServers ? 'are removed when a new one joins' : 'must be removed manually',
             ],
             [
                 'A server counts as healthy',
-                `when it heard the leader in the last ${settings.LastContactThreshold} and lacks at most ${settings.MaxTrailingLogs} entries`,
+                `if it had leader contact within ${settings.LastContactThreshold} and trails by at most ${settings.MaxTrailingLogs} entries`,
             ],
-            ['A new server votes', `after it was healthy for ${settings.ServerStabilizationTime}`],
+            ['A new server votes', `after being healthy for ${settings.ServerStabilizationTime}`],
         ]),
     ];
 }

@@ -1,28 +1,28 @@
-// One service: how many of its instances work, what is wrong with the others, where to reach them.
+// A service: its instances and their health, its traffic, and how to reach it.
 
 import { address, path, settings } from '../api.js';
-import { deregister, maintain } from '../actions.js';
-import { checks, dated } from '../checks.js';
-import { failing, healthy, share, sorted, worst } from '../health.js';
+import { deregister, setMaintenance } from '../actions.js';
+import { checks, withSince } from '../checks.js';
+import { failing, healthy, healthyLabel, sorted, worstState } from '../health.js';
 import { filter, list, matching } from '../list.js';
-import { copied, facts, state, states, tag, value } from '../parts.js';
+import { copyable, detailList, state, states, tag, value } from '../parts.js';
 import { link } from '../routes.js';
 import { heading } from '../tabs.js';
-import { figures, further, traffic } from '../traffic.js';
+import { metricQueries, providerCalls, traffic } from '../traffic.js';
 import { h } from '../view.js';
 
 export const title = ({ service }) => service;
 export const live = ({ service }) => path`health/service/${service}`;
 export const isEmpty = data => !data?.length;
-export const more = ({ service }) => ({ since: path`internal/ui/since?service=${service}`, ...figures(service) });
-export const after = (answers, { service }) => further(answers, service);
+export const more = ({ service }) => ({ since: path`internal/ui/since?service=${service}`, ...metricQueries(service) });
+export const after = (responses, { service }) => providerCalls(responses, service);
 export const rights = ({ service }) => ({ write: ['service', service, 'write'] });
 
-const stateOf = instance => worst(instance.Checks);
+const stateOf = instance => worstState(instance.Checks);
 const nameOf = ({ Node, Service }) => `${Node.Node}/${Service.ID}`;
 const addressOf = ({ Node, Service }) => Service.Address || Node.Address;
 
-/** `10.0.0.7:80`, with brackets around an IPv6 address. */
+/** Formats an instance's address as `10.0.0.7:80`, with brackets around an IPv6 address. */
 function endpoint(instance) {
     const address = addressOf(instance);
     if (instance.Service.SocketPath) return instance.Service.SocketPath;
@@ -31,31 +31,31 @@ function endpoint(instance) {
         : address;
 }
 
-export function sign({ data }) {
+export function badge({ data }) {
     const count = (data ?? []).filter(instance => stateOf(instance) === 'critical').length;
     return count ? `✕ ${count}` : '';
 }
 
 export function show(page) {
-    const { place, data } = page;
+    const { params, data } = page;
     const { since } = page.more;
     const read = () =>
         sorted(
-            data.map(one => ({ ...one, Checks: dated(one.Checks, since) })),
+            data.map(one => ({ ...one, Checks: withSince(one.Checks, since) })),
             stateOf,
             nameOf,
         );
     const instances = page.once('all', [data, since], read);
-    if (!instances.length) return missing(place.service);
+    if (!instances.length) return missing(params.service);
     const good = healthy(instances.map(stateOf));
-    const all = matching(instances, page.query.filter ?? '', searched);
-    const isOpen = one => ({ ...one, isOpen: place.instance === one.Service.ID && place.node === one.Node.Node });
+    const all = matching(instances, page.query.filter ?? '', searchFields);
+    const isOpen = one => ({ ...one, isOpen: params.instance === one.Service.ID && params.node === one.Node.Node });
     return [
-        heading(place.service),
+        heading(params.service),
         h(
             `p.summary.${good === instances.length ? 'passing' : good ? 'some' : 'critical'}`,
             {},
-            share(good, instances.length),
+            healthyLabel(good, instances.length),
         ),
         instances.length > 8 && filter(page, 'Filter by node, address, tag, meta, state'),
         list(page, all.map(isOpen), {
@@ -64,13 +64,13 @@ export function show(page) {
             name: 'instances',
             label: 'Instances',
         }),
-        !all.length && h('p.empty', {}, 'No instance fits the filter.'),
+        !all.length && h('p.empty', {}, 'No instance matches the filter.'),
         traffic(page.more),
         about(page, instances),
     ];
 }
 
-const searched = instance => ({
+const searchFields = instance => ({
     node: instance.Node.Node,
     address: endpoint(instance),
     id: instance.Service.ID,
@@ -97,7 +97,7 @@ function row(page, instance) {
             {},
             state(stateOf(instance)),
             h('a.name', { href: link`nodes/${node.Node}` }, node.Node),
-            copied(endpoint(instance)),
+            copyable(endpoint(instance)),
             h('span.tags', {}, service.Tags?.map(tag)),
             h(
                 'button.plain.opens',
@@ -114,10 +114,10 @@ function row(page, instance) {
     ];
 }
 
-/** The address says which instance is open, as those of the reference's UI do. */
+/** Expands or collapses an instance and records it in the URL, as Consul's UI does. */
 function toggle(page, { Node: node, Service: service, isOpen }) {
-    page.place = { service: service.Service, ...(isOpen || { node: node.Node, instance: service.ID }) };
-    const { instance } = page.place;
+    page.params = { service: service.Service, ...(isOpen || { node: node.Node, instance: service.ID }) };
+    const { instance } = page.params;
     const address = instance
         ? link`services/${service.Service}/instances/${node.Node}/${instance}`
         : link`services/${service.Service}`;
@@ -127,7 +127,7 @@ function toggle(page, { Node: node, Service: service, isOpen }) {
 
 function details(page, instance) {
     const { Node: node, Service: service, Checks: all } = instance;
-    const isClosed = all.some(check => check.CheckID.startsWith('_service_maintenance'));
+    const inMaintenance = all.some(check => check.CheckID.startsWith('_service_maintenance'));
     const target = { node, service, checks: all };
     return [
         checks(
@@ -136,13 +136,13 @@ function details(page, instance) {
                 check => check.Status,
             ),
         ),
-        facts([
-            ['ID', copied(service.ID)],
+        detailList([
+            ['ID', copyable(service.ID)],
             ...proxied(service.Proxy),
             ...Object.entries(service.Meta ?? {}).map(([name, text]) => [name, value(text)]),
             ...Object.entries(service.TaggedAddresses ?? {}).map(([name, to]) => [
                 name,
-                copied(`${to.Address}:${to.Port}`),
+                copyable(`${to.Address}:${to.Port}`),
             ]),
         ]),
         page.may.write &&
@@ -151,15 +151,15 @@ function details(page, instance) {
                 {},
                 h(
                     'button',
-                    { onclick: () => maintain(page, { ...target, enable: !isClosed }) },
-                    isClosed ? 'End maintenance' : 'Maintenance…',
+                    { onclick: () => setMaintenance(page, { ...target, enable: !inMaintenance }) },
+                    inMaintenance ? 'End maintenance' : 'Maintenance…',
                 ),
                 h('button.danger', { onclick: () => deregister(page, target) }, 'Deregister…'),
             ),
     ];
 }
 
-/** Whom a proxy stands for, and whom it leads to. */
+/** Returns the detail rows of a proxy: its destination service and upstreams. */
 function proxied({ DestinationServiceName: name, Upstreams: upstreams } = {}) {
     if (!name) return [];
     const upstream = ({
@@ -172,8 +172,8 @@ function proxied({ DestinationServiceName: name, Upstreams: upstreams } = {}) {
         h(
             'div',
             { key: `${to} ${Datacenter}` },
-            copied(LocalBindSocketPath || `${address || '127.0.0.1'}:${LocalBindPort}`),
-            ' leads to ',
+            copyable(LocalBindSocketPath || `${address || '127.0.0.1'}:${LocalBindPort}`),
+            ' routes to ',
             h('a', { href: link`services/${to}` }, to),
             Datacenter && ` in ${Datacenter}`,
         );
@@ -183,11 +183,11 @@ function proxied({ DestinationServiceName: name, Upstreams: upstreams } = {}) {
     ];
 }
 
-/** What holds for the service as a whole. */
+/** Renders the service's dashboard link, DNS names and API URL. */
 function about(page, instances) {
-    const { service } = page.place;
+    const { service } = page.params;
     const templates = settings.DashboardURLTemplates ?? {};
-    // a service may be called `constructor`
+    // Use hasOwn, since a service may be named `constructor`.
     const dashboard = (Object.hasOwn(templates, service) ? templates[service] : undefined)
         ?.replaceAll('{{Service.Name}}', encodeURIComponent(service))
         .replaceAll('{{Datacenter}}', encodeURIComponent(page.datacenter));
@@ -200,11 +200,11 @@ function about(page, instances) {
     return h(
         'section',
         {},
-        h('h2', {}, 'Reach it'),
-        facts([
+        h('h2', {}, 'How to connect'),
+        detailList([
             dashboard && ['Dashboard', value(dashboard)],
-            ['DNS', names.map(name => h('div', { key: name }, copied(name)))],
-            ['HTTP', copied(`curl ${address(path`health/service/${service}`)}?passing`)],
+            ['DNS', names.map(name => h('div', { key: name }, copyable(name)))],
+            ['HTTP', copyable(`curl ${address(path`health/service/${service}`)}?passing`)],
         ]),
     );
 }

@@ -1,8 +1,8 @@
-// The first page: what is broken, why, since when, what it takes down; then all services.
+// The home page: current problems with their cause, duration and impact, followed by all services.
 
 import { settings } from '../api.js';
 import { since } from '../checks.js';
-import { share } from '../health.js';
+import { healthyLabel } from '../health.js';
 import { choices, filter, list, matching } from '../list.js';
 import { ago, count, icon, state, states, tag } from '../parts.js';
 import { link } from '../routes.js';
@@ -13,39 +13,39 @@ export const live = () => 'internal/ui/overview';
 export const isEmpty = ({ Services: all }) => !all.length;
 export const rights = () => ({ services: ['service', '', 'read'], nodes: ['node', '', 'read'] });
 
-/** Problems that are drawn; what they mean for services stands below in any case. */
-const PROBLEMS = 50;
-/** Places and services of a problem that are drawn. */
-const PLACES = 3;
-const AFFECTED = 20;
+/** Maximum number of problems shown. The service list below still reflects the rest. */
+const MAX_PROBLEMS = 50;
+/** Maximum number of failing checks and affected services shown per problem. */
+const MAX_CHECKS = 3;
+const MAX_AFFECTED = 20;
 
-/** Broken things in the title of the window: it is read while another one is looked at. */
-export function sign({ data }) {
+/** Puts the number of problems in the window title, where it is visible from other tabs. */
+export function badge({ data }) {
     const broken = data ? data.Problems.length + data.MoreProblems : 0;
     return broken ? `✕ ${broken}` : '';
 }
 
-/** One critical instance of forty does not make a service red. */
+/** Returns a service's state. It is `partial` rather than `critical` while some instances are healthy. */
 function stateOf({ Total, Passing, Warning, Critical, Maintenance }) {
     if (Critical) return Passing + Warning ? 'partial' : 'critical';
     return Warning ? 'warning' : Maintenance ? 'maintenance' : Total ? 'passing' : 'none';
 }
 
-/** The services with their states. The proxy beside a service is a part of it; when one fails, it stands above. */
+/** Returns the services with their states. Sidecar proxies are omitted; a failing one is listed under problems. */
 const read = ({ Services: all }) =>
     all.filter(({ Kind }) => Kind !== 'connect-proxy').map(one => ({ ...one, state: stateOf(one.Instances) }));
 
 export function show(page) {
     const { data, query } = page;
     const services = page.once('services', [data], () => read(data));
-    const found = matching(services, query.filter ?? '', searched);
+    const found = matching(services, query.filter ?? '', searchFields);
     const chosen = query.status ? found.filter(one => one.state === query.status) : found;
     const numbers = {};
     for (const { state } of found) numbers[state] = (numbers[state] ?? 0) + 1;
     const kinds = Object.entries(states).map(([name, word]) => [name, word, numbers[name] ?? 0, name]);
     return [
-        h('h1.unseen', {}, 'Services'),
-        !page.isLeaderless && registry(data.Servers),
+        h('h1.sr-only', {}, 'Services'),
+        !page.isLeaderless && clusterStatus(data.Servers),
         faults(data.Servers).map(fault),
         (!page.isLeaderless || data.Problems.length > 0) && problems(data, page.may),
         h('h2', {}, 'Services'),
@@ -59,7 +59,7 @@ export function show(page) {
             ]),
         ),
         list(page, chosen, { key: one => one.Name, row, name: 'services', label: 'Services' }),
-        !chosen.length && h('p.empty', {}, services.length ? 'No service fits the filter.' : nothing()),
+        !chosen.length && h('p.empty', {}, services.length ? 'No service matches the filter.' : nothing()),
     ];
 }
 
@@ -68,7 +68,7 @@ const nothing = () =>
         ? 'No service is registered yet, or your token may not see any.'
         : 'No service is registered yet.';
 
-const searched = one => ({
+const searchFields = one => ({
     name: one.Name,
     tag: one.Tags.join('\n'),
     node: one.Nodes.join('\n'),
@@ -76,19 +76,19 @@ const searched = one => ({
     meta: one.Meta.join('\n'),
 });
 
-/** Whether the registry itself can be trusted. */
-function registry(servers) {
+/** Renders the health of the servers. */
+function clusterStatus(servers) {
     if (!servers) return null;
     const { Total: all, Healthy: good, FailureTolerance: more, Leader: leader, LeaderSince: begun } = servers;
-    const words = h('a', { href: link`overview` }, `${good} of ${count(all, 'server')} healthy`);
+    const summary = h('a', { href: link`overview` }, `${good} of ${count(all, 'server')} healthy`);
     if (good === all) {
-        return h('p.registry', {}, icon('passing'), ' Registry: ', words, `, ${leader} leads `, since(begun));
+        return h('p.registry', {}, icon('passing'), ' Cluster: ', summary, `, ${leader} is leader `, since(begun));
     }
-    const risk = more < 1 && 'If another server fails, nothing can be written any more.';
-    return h('p.notice', { role: 'alert' }, icon('critical'), ' The registry itself is ill: ', words, '. ', risk);
+    const risk = more < 1 && 'If another server fails, the cluster will lose quorum and writes will fail.';
+    return h('p.notice', { role: 'alert' }, icon('critical'), ' The server cluster is degraded: ', summary, '. ', risk);
 }
 
-/** What somebody has set up so that it cannot work, and what to do. */
+/** Returns configuration faults, each with a remedy. */
 const faults = servers => servers?.Faults ?? [];
 
 const fault = ({ Text: text, Remedy: remedy }) =>
@@ -102,27 +102,27 @@ function problems({ Problems: all, MoreProblems: unlisted, Servers: servers }, {
             'p.fine',
             {},
             icon('passing'),
-            isPart ? ' Nothing that you may see is broken.' : ' Nothing is broken.',
+            isPart ? ' No problems are visible to your token.' : ' No problems found.',
         );
     }
-    const more = all.length + unlisted - PROBLEMS;
+    const more = all.length + unlisted - MAX_PROBLEMS;
     return h(
         'section',
         {},
-        h('h2', {}, 'Broken now'),
-        h('ul.problems', {}, all.slice(0, PROBLEMS).map(problem)),
-        more > 0 && h('p.affected', {}, `and ${count(more, 'more problem')}: the services below tell what they mean`),
+        h('h2', {}, 'Current problems'),
+        h('ul.problems', {}, all.slice(0, MAX_PROBLEMS).map(problem)),
+        more > 0 && h('p.affected', {}, `and ${count(more, 'more problem')}; see the services below for their impact`),
     );
 }
 
-/** A failing check is said once, wherever it fails, with what goes down with it. */
+/** Renders a failing check once for all nodes where it fails, with the services it affects. */
 function problem(one) {
-    const { Service: service, Name: name, Places: places, Count: all } = one;
+    const { Service: service, Name: name, Places: checks, Count: all } = one;
     const isAlone = !service && all === 1;
     const subject = service
         ? h('a.name', { href: link`services/${service}` }, service)
         : isAlone
-          ? h('a.name', { href: link`nodes/${places[0].Node}` }, places[0].Node)
+          ? h('a.name', { href: link`nodes/${checks[0].Node}` }, checks[0].Node)
           : h('b', {}, name);
     const [own] = one.Affects;
     const extent = service ? own && `${own.Down} of ${count(own.Total, 'instance')}` : !isAlone && count(all, 'node');
@@ -141,14 +141,14 @@ function problem(one) {
         h(
             'pre',
             {},
-            places.slice(0, PLACES).map(place => outcome(place, one)),
+            checks.slice(0, MAX_CHECKS).map(check => outcome(check, one)),
         ),
-        all > PLACES && h('p.affected', {}, `and ${all - PLACES} more`),
+        all > MAX_CHECKS && h('p.affected', {}, `and ${all - MAX_CHECKS} more`),
         !service && affected(one),
     );
 }
 
-/** What a check says at a place, and since when if that is another time there. */
+/** Renders a check's output on one node, and its duration if that differs from the problem's. */
 const outcome = ({ Node: node, CheckID: id, Output: text, Since: begun }, { Service, Count, Since }) =>
     h(
         'div',
@@ -158,17 +158,17 @@ const outcome = ({ Node: node, CheckID: id, Output: text, Since: begun }, { Serv
         begun && Since && ago(begun) !== ago(Since) && h('span.quiet', {}, ` ${ago(begun)}`),
     );
 
-/** Services that a node takes down. */
+/** Renders the services affected by a node check. */
 function affected({ Status: status, Affects: all, MoreAffected: unlisted = 0 }) {
     if (!all.length) return null;
     const one = ({ Service, Down, Total }) =>
         h('a', { key: Service, href: link`services/${Service}` }, Service, h('span.quiet', {}, ` ${Down} of ${Total}`));
-    const more = all.length + unlisted - AFFECTED;
+    const more = all.length + unlisted - MAX_AFFECTED;
     return h(
         'p.affected',
         {},
-        status === 'critical' ? 'Takes down ' : 'Concerns ',
-        all.slice(0, AFFECTED).map(one),
+        status === 'critical' ? 'Takes down ' : 'Affects ',
+        all.slice(0, MAX_AFFECTED).map(one),
         more > 0 && `and ${more} more`,
     );
 }
@@ -184,7 +184,7 @@ function row(one) {
         h(
             'span',
             {},
-            share(healthy, instances.Total),
+            healthyLabel(healthy, instances.Total),
             healthy < instances.Total && one.Since && h('span.quiet', {}, `, ${ago(one.Since)}`),
         ),
         h('span.tags', {}, one.Tags.map(tag)),

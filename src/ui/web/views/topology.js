@@ -1,13 +1,13 @@
-// Who calls a service, whom it calls, and whether they may.
+// The topology of a service: its upstreams and downstreams, and whether intentions allow each connection.
 
 import { path } from '../api.js';
-import { deciding, effectOf, matched, place as placeOf } from '../intentions.js';
+import { firstMatch, effectOf, matched, intentionLink } from '../intentions.js';
 import { list } from '../list.js';
 import { count, icon, state } from '../parts.js';
 import { link } from '../routes.js';
-import { isProvided, provided } from '../provided.js';
+import { hasCustomProvider, callProvider } from '../custom-metrics.js';
 import { heading } from '../tabs.js';
-import { brief } from '../traffic.js';
+import { inlineStats } from '../traffic.js';
 import { h } from '../view.js';
 
 export const title = ({ service }) => service;
@@ -15,38 +15,38 @@ export const live = ({ service }) => path`internal/ui/service-topology/${service
 export const more = ({ service }) => ({
     callers: path`connect/intentions/match?by=destination&name=${service}`,
     calls: path`connect/intentions/match?by=source&name=${service}`,
-    ...(isProvided && {
-        downstreams: () => provided('downstreamRecentSummaryStats', service),
-        upstreams: () => provided('upstreamRecentSummaryStats', service, ''),
+    ...(hasCustomProvider && {
+        downstreams: () => callProvider('downstreamRecentSummaryStats', service),
+        upstreams: () => callProvider('upstreamRecentSummaryStats', service, ''),
     }),
 });
 export const rights = ({ service }) => ({ write: ['intention', service, 'write'] });
 
-const neighbours = all => [...(all ?? [])].sort((a, b) => (a.Name < b.Name ? -1 : 1));
+const byName = all => [...(all ?? [])].sort((a, b) => (a.Name < b.Name ? -1 : 1));
 
-/** A call that is tried and refused is what breaks things. */
-const isRefused = one => one.Source === 'proxy-registration' && !one.Intention.Allowed && !one.Intention.HasPermissions;
+/** Returns whether a configured upstream is denied, which means that real traffic fails. */
+const isDenied = one => one.Source === 'proxy-registration' && !one.Intention.Allowed && !one.Intention.HasPermissions;
 
-export function sign({ data }) {
-    const refused = [...(data?.Upstreams ?? []), ...(data?.Downstreams ?? [])].filter(isRefused).length;
-    return refused ? `✕ ${refused}` : '';
+export function badge({ data }) {
+    const denied = [...(data?.Upstreams ?? []), ...(data?.Downstreams ?? [])].filter(isDenied).length;
+    return denied ? `✕ ${denied}` : '';
 }
 
 export function show(page) {
-    const { place, data, more: found } = page;
-    const { service } = place;
+    const { params, data, more: found } = page;
+    const { service } = params;
     const callers = matched(found.callers, service);
-    // what is about all services or about the called one, the most exact first
+    // Intentions for this destination or the wildcard, in order of precedence.
     const about = name => matched(found.calls, service).filter(one => ['*', name].includes(one.DestinationName));
-    const downstreams = neighbours(data?.Downstreams).map(one => ({
+    const downstreams = byName(data?.Downstreams).map(one => ({
         ...one,
-        figures: found.downstreams,
+        stats: found.downstreams,
         pair: [one.Name, service],
-        decides: deciding(callers, one.Name),
+        decides: firstMatch(callers, one.Name),
     }));
-    const upstreams = neighbours(data?.Upstreams).map(one => ({
+    const upstreams = byName(data?.Upstreams).map(one => ({
         ...one,
-        figures: found.upstreams,
+        stats: found.upstreams,
         pair: [service, one.Name],
         decides: about(one.Name)[0],
     }));
@@ -56,11 +56,11 @@ export function show(page) {
             'p.summary',
             {},
             data?.Protocol && h('span', {}, `protocol ${data.Protocol}`),
-            data?.TransparentProxy && h('span', {}, 'its proxies reach services that they do not list'),
+            data?.TransparentProxy && h('span', {}, 'transparent proxy'),
             data?.FilteredByACLs && h('span', {}, 'your token may not see everything'),
         ),
-        section(page, 'Called by', 'downstreams', downstreams, 'No service of the mesh is known to call it.'),
-        section(page, 'Calls', 'upstreams', upstreams, 'Its proxies lead to no other service.'),
+        section(page, 'Downstreams', 'downstreams', downstreams, 'No known downstream services.'),
+        section(page, 'Upstreams', 'upstreams', upstreams, 'No upstream services.'),
     ];
 }
 
@@ -69,21 +69,21 @@ const section = (page, heading, name, all, nothing) => [
     list(page, all, {
         key: one => `${one.Name} ${one.Datacenter}`,
         row: one => row(page, one),
-        name: `${name}.neighbours`,
+        name: `${name}.topology`,
         label: heading,
     }),
     !all.length && h('p.empty', {}, nothing),
 ];
 
 const sources = {
-    'proxy-registration': 'listed by a proxy',
+    'proxy-registration': 'configured upstream',
     'specific-intention': 'by an intention',
-    'wildcard-intention': 'by an intention for many',
+    'wildcard-intention': 'by a wildcard intention',
     'default-allow': 'by default',
-    'routing-config': 'listed by a proxy, leads to others',
+    'routing-config': 'via routing configuration',
 };
 
-/** Health as the checks say that are counted together: those of its nodes and proxies are among them. */
+/** Derives a state from aggregated check counts, which include node and proxy checks. */
 function healthOf({ InstanceCount: all, ChecksPassing: good, ChecksWarning: warning, ChecksCritical: bad }) {
     if (bad) return good && all > 1 ? 'partial' : 'critical';
     return warning ? 'warning' : good ? 'passing' : 'none';
@@ -99,21 +99,21 @@ function row(page, one) {
         h('a.name', { href: link`services/${name}/topology` }, name, isElsewhere && h('span.tag', {}, datacenter)),
         h('span', {}, count(instances, 'instance'), bad > 0 && `, ${count(bad, 'check')} critical`),
         verdict(page, one),
-        h('span.quiet', {}, sources[one.Source], brief(one.figures, name)),
+        h('span.quiet', {}, sources[one.Source], inlineStats(one.stats, name)),
     );
 }
 
-/** Whether the calls get through, with a way to what decides or to a remedy. */
+/** Renders whether the connection is allowed, linking to the matching intention or to creating one. */
 function verdict(page, { Intention: { Allowed, HasPermissions }, pair, decides, ...one }) {
     const [source, destination] = pair;
     const isMixed = HasPermissions || (decides && effectOf(decides) === 'some');
-    const words = isMixed ? 'some requests allowed' : Allowed ? 'allowed' : 'denied';
-    const isBad = isRefused({ ...one, Intention: { Allowed, HasPermissions } });
+    const label = isMixed ? 'some requests allowed' : Allowed ? 'allowed' : 'denied';
+    const isBad = isDenied({ ...one, Intention: { Allowed, HasPermissions } });
     return h(
         'span',
         { class: isBad && 'state critical' },
         isBad && [icon('critical'), ' '],
-        decides ? h('a', { href: placeOf(decides) }, words) : `${words} by default`,
+        decides ? h('a', { href: intentionLink(decides) }, label) : `${label} by default`,
         !decides &&
             !Allowed &&
             page.may.write && [

@@ -1,6 +1,6 @@
-// "What may this token do?", answered by the servers themselves.
+// A form that checks a token's permissions with the servers' authorize endpoint.
 
-import { ask } from './api.js';
+import { request } from './api.js';
 import { attempt } from './editor.js';
 import { icon } from './parts.js';
 import { h } from './view.js';
@@ -23,47 +23,47 @@ const resources = [
 const accesses = resource => (resource === 'key' ? ['read', 'list', 'write'] : ['read', 'write']);
 const hasName = resource => resources.indexOf(resource) < 8;
 
-/** A form that asks for a token with this secret. */
-export function question(page, secret) {
-    const asked = (page.state.asked ??= { resource: 'service', name: '' });
+/** Renders the permission check form for the token with this secret. */
+export function permissionCheckForm(page, secret) {
+    const check = (page.state.permissionCheck ??= { resource: 'service', name: '' });
     const submit = async event => {
         event.preventDefault();
         const { resource, name = '' } = Object.fromEntries(new FormData(event.target));
         const body = accesses(resource).map(Access => ({ Resource: resource, Segment: name, Access }));
-        const answers = await attempt(page, async () =>
-            (await ask('internal/acl/authorize', { method: 'POST', body, secret })).json(),
+        const results = await attempt(page, async () =>
+            (await request('internal/acl/authorize', { method: 'POST', body, secret })).json(),
         );
-        if (answers) Object.assign(asked, { resource, name, answers });
+        if (results) Object.assign(check, { resource, name, results });
         page.redraw();
     };
-    const choose = event => (Object.assign(asked, { resource: event.target.value, answers: null }), page.redraw());
+    const choose = event => (Object.assign(check, { resource: event.target.value, results: null }), page.redraw());
     return h(
         'section',
         {},
-        h('h2', {}, 'What may this token do?'),
+        h('h2', {}, 'Check permissions'),
         h(
             'form.tools',
             { onsubmit: submit, autocomplete: 'off' },
             h(
                 'select',
-                { name: 'resource', 'aria-label': 'Kind of thing', value: asked.resource, onchange: choose },
+                { name: 'resource', 'aria-label': 'Resource', value: check.resource, onchange: choose },
                 resources.map(name => h('option', { key: name, value: name }, name)),
             ),
-            hasName(asked.resource) &&
+            hasName(check.resource) &&
                 h('input.short', {
                     name: 'name',
-                    'aria-label': 'Its name',
+                    'aria-label': 'Resource name',
                     placeholder: 'name',
-                    value: asked.name,
+                    value: check.name,
                     spellcheck: 'false',
                 }),
-            h('button', {}, 'Ask'),
+            h('button', {}, 'Check'),
         ),
-        asked.answers &&
+        check.results &&
             h(
                 'p',
                 { role: 'status' },
-                asked.answers.map(({ Access, Allow }) =>
+                check.results.map(({ Access, Allow }) =>
                     h(
                         `span.state.${Allow ? 'passing' : 'critical'}`,
                         { key: Access },
@@ -71,7 +71,7 @@ export function question(page, secret) {
                         ` ${Allow ? 'may' : 'may not'} ${Access} `,
                     ),
                 ),
-                h('b', {}, [asked.resource, asked.name].join(' ')),
+                h('b', {}, [check.resource, check.name].join(' ')),
             ),
     );
 }

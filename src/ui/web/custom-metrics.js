@@ -1,22 +1,22 @@
-// Figures from a provider of the operator's own. Its scripts run beside the page: `provider.js`.
+// Calls a custom metrics provider, whose scripts run in a web worker (`provider.js`).
 
-import { ask, Failure, root, scope, settings } from './api.js';
+import { request, Failure, root, scope, settings } from './api.js';
 
 const { Provider: name, Proxy: hasProxy, Options: options } = settings.Metrics ?? {};
 
-/** There is one. */
-export const isProvided = !!name && name !== 'prometheus';
+/** Whether a custom provider is configured. */
+export const hasCustomProvider = !!name && name !== 'prometheus';
 
-/** Most milliseconds that a provider may take. */
-const PATIENCE = 10_000;
+/** Time limit for a provider call. */
+const PROVIDER_TIMEOUT_MS = 10_000;
 
 let worker = null;
 
-/** What it asks for leads to the metrics and to nothing else of the agent. */
+/** Performs a request for the worker. It can reach only the metrics proxy, not the rest of the API. */
 async function forward({ data: address, ports: [port] }) {
     const { pathname, search } = new URL(address, 'metrics:/');
     try {
-        const response = await ask(`internal/ui/metrics-proxy${pathname}${search}`);
+        const response = await request(`internal/ui/metrics-proxy${pathname}${search}`);
         const type = response.headers.get('Content-Type') ?? '';
         port.postMessage({ status: response.status, type, text: await response.text() });
     } catch ({ status = 0, message }) {
@@ -24,16 +24,16 @@ async function forward({ data: address, ports: [port] }) {
     }
 }
 
-/** Asks a function of the provider about a service; a `Failure` says what it has to say. */
-export const provided = (call, service, ...values) =>
+/** Calls a provider function for a service. Rejects with a `Failure` if the provider fails. */
+export const callProvider = (call, service, ...values) =>
     new Promise((done, failed) => {
         if (!worker) {
             worker = new Worker(new URL('provider.js', root));
             worker.onmessage = forward;
         }
         const { port1, port2 } = new MessageChannel();
-        const fail = text => (port1.close(), failed(new Failure(0, `The provider ${name}: ${text}`)));
-        const timer = setTimeout(fail, PATIENCE, 'no answer');
+        const fail = text => (port1.close(), failed(new Failure(0, `Metrics provider ${name}: ${text}`)));
+        const timer = setTimeout(fail, PROVIDER_TIMEOUT_MS, 'timed out');
         port1.onmessage = ({ data: { result, failure } }) => {
             clearTimeout(timer);
             if (failure) return fail(failure);
@@ -41,7 +41,7 @@ export const provided = (call, service, ...values) =>
             done(result);
         };
         const scripts = new URL('assets/compiled-metrics-providers.js', root).href;
-        // in the place of the namespace there is nothing: those are Enterprise
+        // The namespace argument is empty, since namespaces are an Enterprise feature.
         const message = { name: call, values: [scope.datacenter, '', service, ...values, {}] };
         worker.postMessage({ ...message, settings: { scripts, name, options, hasProxy } }, [port2]);
     });
