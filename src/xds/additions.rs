@@ -1,4 +1,5 @@
-//! What users say about Envoy alone: access logs, resources of their own in the place of ours, and extensions (`spec/mesh.md` 2.13, 13.5).
+//! Envoy-specific customization: access logs, escape-hatch overrides of listeners and clusters, and
+//! Envoy extensions (`spec/mesh.md` 2.13, 13.5).
 
 use crate::arguments::copy;
 use crate::budget::{MAX_COPIED_BYTES, heap_bytes, log_too_large};
@@ -15,30 +16,30 @@ use tribune_mesh::proxy_state::*;
 use tribune_types::GoDuration;
 use tribune_types::service::{API_GATEWAY, ConnectProxyConfig};
 
-/// The type of the filter that looks at requests.
+/// Type name of the HTTP connection manager.
 const MANAGER_TYPE: &str = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
 
 /// Estimated memory of the filter that an extension adds, without its arguments.
 const FILTER_BYTES: usize = 512;
 
-/// The filter behind which others stand: it knows who may come in.
+/// Name of the HTTP RBAC filter. Extension filters are inserted after it.
 const RBAC: &str = "envoy.filters.http.rbac";
 
-/// Arguments of `builtin/ext-authz` that are fields of its filters, for requests and for connections.
+/// Arguments of `builtin/ext-authz` that map to fields of both its HTTP and its network filter.
 const ASKED: [(&str, &str); 2] = [
     ("BootstrapMetadataLabelsKey", "bootstrap_metadata_labels_key"),
     ("MetadataContextNamespaces", "metadata_context_namespaces"),
 ];
 
-/// Those that are about requests alone.
+/// Arguments of `builtin/ext-authz` that only its HTTP filter has.
 const ASKED_OF_REQUESTS: [(&str, &str); 2] =
     [("ClearRouteCache", "clear_route_cache"), ("WithRequestBody", "with_request_body")];
 
-/// Those for a program that is asked by HTTP.
+/// Arguments of `builtin/ext-authz` for an HTTP authorization service.
 const ASKED_BY_HTTP: [(&str, &str); 2] =
     [("AuthorizationRequest", "authorization_request"), ("AuthorizationResponse", "authorization_response")];
 
-/// Arguments of `builtin/otel-access-logging` that all logs by gRPC have.
+/// Arguments of `builtin/otel-access-logging` that are common to all gRPC access logs.
 const LOG_COMMON: [(&str, &str); 4] = [
     ("BufferFlushInterval", "buffer_flush_interval"),
     ("BufferSizeBytes", "buffer_size_bytes"),
@@ -46,7 +47,7 @@ const LOG_COMMON: [(&str, &str); 4] = [
     ("RetryPolicy", "grpc_stream_retry_policy"),
 ];
 
-/// Its own ones.
+/// Arguments of `builtin/otel-access-logging` that are specific to OpenTelemetry.
 const LOG: [(&str, &str); 4] = [
     ("Attributes", "attributes"),
     ("Body", "body"),
@@ -54,17 +55,17 @@ const LOG: [(&str, &str); 4] = [
     ("ResourceAttributes", "resource_attributes"),
 ];
 
-/// Where the traffic of a resource goes.
+/// The traffic direction of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// To the service.
+    /// Toward the local service.
     Inbound,
-    /// To others.
+    /// Toward upstreams.
     Outbound,
 }
 
 impl Side {
-    /// That of a listener.
+    /// Returns the direction of a listener.
     pub fn of(listener: &Listener) -> Side {
         if matches!(listener.accept, Accept::Mesh(_)) { Side::Inbound } else { Side::Outbound }
     }
@@ -74,7 +75,7 @@ impl Side {
     }
 }
 
-/// Access logs as Envoy has them, if there shall be any.
+/// Returns Envoy's access log configuration, which is empty unless access logs are enabled.
 pub fn access_logs(settings: &ConnectProxyConfig) -> Vec<Value> {
     let given = Arguments(settings.access_logs.as_deref().unwrap_or(&Value::Null));
     if given.part("Enabled").0.as_bool() != Some(true) {
@@ -105,7 +106,7 @@ pub fn access_logs(settings: &ConnectProxyConfig) -> Vec<Value> {
     vec![log]
 }
 
-/// Fields of a line where no form is said.
+/// Fields of the default JSON access log format.
 const FORMAT: [(&str, &str); 20] = [
     ("authority", "%REQ(:AUTHORITY)%"),
     ("bytes_received", "%BYTES_RECEIVED%"),
@@ -129,25 +130,27 @@ const FORMAT: [(&str, &str); 20] = [
     ("upstream_transport_failure_reason", "%UPSTREAM_TRANSPORT_FAILURE_REASON%"),
 ];
 
-/// A message in JSON in a setting; none when it is not set or cannot be read.
+/// Parses an escape-hatch setting as an Envoy message in JSON. Returns `None` if it is unset or
+/// invalid.
 fn piece(settings: Option<&BTreeMap<String, Value>>, key: &str, kind: &str) -> Option<Value> {
     let text = settings?.get(key)?.as_str().filter(|text| !text.trim().is_empty())?;
     let read = serde_json::from_str(text).map_err(|error| error.to_string());
     let read = read.and_then(|value| plain(kind, &value).map_err(|error| error.to_string()));
     if let Err(error) = &read {
-        tracing::error!(target: "agent.envoy", key, error, "a setting is no message of Envoy and is passed over");
+        tracing::error!(target: "agent.envoy", key, error, "ignoring setting that is not a valid Envoy message");
     }
     read.ok()
 }
 
-/// The free settings of the upstream with this name.
+/// Returns the opaque configuration of the upstream with this name.
 fn of_upstream<'a>(settings: &'a ConnectProxyConfig, name: &str) -> Option<&'a BTreeMap<String, Value>> {
     let service = name.split(['?', '/']).next().unwrap_or_default();
     let service = service.trim_start_matches("prepared_query:");
     settings.upstreams.iter().find(|upstream| upstream.destination_name == service)?.config.as_ref()
 }
 
-/// A listener of the user's own in the place of this one. Who may come in is decided as ever.
+/// Returns the user's escape-hatch replacement for a listener. mTLS and RBAC are still added to a
+/// public listener.
 pub fn own_listener(state: &ProxyState, listener: &Listener, protocols: &[&str]) -> Option<Value> {
     let settings = &state.settings;
     let Accept::Mesh(rules) = &listener.accept else {
@@ -184,7 +187,8 @@ pub fn own_listener(state: &ProxyState, listener: &Listener, protocols: &[&str])
     Some(own)
 }
 
-/// A cluster of the user's own in the place of this one. Who answers is proven as ever.
+/// Returns the user's escape-hatch replacement for a cluster. Upstream mTLS verification is still
+/// added.
 pub fn own_cluster(settings: &ConnectProxyConfig, key: &str, cluster: &Cluster) -> Option<Value> {
     let target = cluster.targets.first()?;
     let Some(peer) = &target.peer else {
@@ -202,12 +206,12 @@ pub fn own_cluster(settings: &ConnectProxyConfig, key: &str, cluster: &Cluster) 
     Some(own)
 }
 
-/// How requests are traced.
+/// Returns the tracing configuration from `envoy_listener_tracing_json`.
 pub fn tracing(settings: &ConnectProxyConfig) -> Option<Value> {
     piece(settings.config.as_ref(), "envoy_listener_tracing_json", &format!("{MANAGER_TYPE}.Tracing"))
 }
 
-/// All chains of filters of a listener.
+/// Returns all filter chains of a listener.
 fn chains(listener: &mut Value) -> impl Iterator<Item = &mut Value> {
     let fields = listener.as_object_mut().into_iter().flatten();
     fields.flat_map(|(name, value)| match (name.as_str(), value) {
@@ -217,7 +221,7 @@ fn chains(listener: &mut Value) -> impl Iterator<Item = &mut Value> {
     })
 }
 
-/// The configurations of the filters of a chain that look at requests.
+/// Returns the HTTP connection manager configurations in a filter chain.
 fn managers(chain: &mut Value) -> impl Iterator<Item = &mut Value> {
     let filters = chain["filters"].as_array_mut().into_iter().flatten();
     let is_manager = |config: &&mut Value| config["@type"].as_str().is_some_and(|url| url.ends_with(MANAGER_TYPE));
@@ -246,7 +250,7 @@ fn network_filter_lists(listener: &mut Value) -> impl Iterator<Item = &mut Value
     lists.filter(|filters| filters.as_array().is_some_and(|list| !list.is_empty()))
 }
 
-/// Puts a filter first, or behind another one.
+/// Inserts a filter after the named one, or else first.
 fn insert(filters: &mut Value, filter: Value, behind: Option<&str>) {
     let Some(list) = filters.as_array_mut() else {
         *filters = json!([filter]);
@@ -256,10 +260,11 @@ fn insert(filters: &mut Value, filter: Value, behind: Option<&str>) {
     list.insert(place, filter);
 }
 
-/// Puts a filter where somebody wants it; where nothing is said, behind another one.
+/// Inserts a filter according to `InsertOptions`. By default it goes after the filter named
+/// `after`.
 pub fn place(filters: &mut Value, filter: Value, wish: Arguments<'_>, behind: &str) -> Result<(), String> {
     let list = filters.as_array_mut().ok_or("there are no filters")?;
-    // the last one passes things on, and nothing can stand behind it
+    // The last filter is terminal, so nothing may follow it.
     let end = list.len().saturating_sub(1);
     let named = |name: &str| {
         let is_named = |other: &Value| other["name"] == name;
@@ -298,19 +303,19 @@ fn add_http_filter(listener: &mut Value, filter: &Value, behind: Option<&str>, d
     Ok(())
 }
 
-/// A resource that extensions may change.
+/// A resource that extensions may modify.
 pub struct Changed<'a> {
-    /// The state that it belongs to.
+    /// Proxy state that the resource belongs to.
     pub state: &'a ProxyState,
-    /// Its kind.
+    /// Resource type.
     pub kind: Kind,
-    /// Its side.
+    /// Traffic direction.
     pub side: Side,
-    /// Its name.
+    /// Resource name.
     pub name: &'a str,
 }
 
-/// Clusters that extensions ask.
+/// Additional clusters that extensions need.
 type More = Vec<(String, Value)>;
 
 impl Changed<'_> {
@@ -372,7 +377,8 @@ impl Changed<'_> {
         bytes.saturating_mul(copies.max(http_filter_lists(value).len()))
     }
 
-    /// Listeners and clusters are removed. Envoy would keep its last routes and endpoints, so those are sent empty.
+    /// Returns the replacement that rejects traffic. Listeners and clusters are removed. Envoy
+    /// would keep its last routes and endpoints, so those are sent empty.
     pub fn closed(&self) -> Option<Value> {
         match self.kind {
             Kind::Routes => Some(json!({ "name": self.name })),
@@ -395,7 +401,7 @@ impl Changed<'_> {
                 Ok(add_http_filter(value, &filter, None, given.word("Listener"))?)
             }
             "builtin/wasm" if self.is_listener(given.word("ListenerType")) => self.add_wasm(given, value),
-            // who may call is asked where calls come in
+            // Authorization applies only to inbound traffic.
             "builtin/ext-authz" if self.is_listener("inbound") => self.add_authorization(given, value, more),
             "builtin/otel-access-logging" if self.is_listener(given.word("ListenerType")) => {
                 let config = given.part("Config");
@@ -424,7 +430,7 @@ impl Changed<'_> {
         }
     }
 
-    /// Sets or removes fields by their paths.
+    /// Applies `builtin/property-override`: sets or removes fields by path.
     fn override_properties(&self, given: Arguments<'_>, value: &mut Value) -> Result<(), String> {
         let kind = match self.kind {
             Kind::Cluster => "cluster",
@@ -451,11 +457,11 @@ impl Changed<'_> {
             for name in parents.split('/').filter(|name| !name.is_empty()) {
                 place = place
                     .as_object_mut()
-                    .ok_or_else(|| format!("{path}: {name} is in no message"))?
+                    .ok_or_else(|| format!("{path}: the parent of {name} is not a message"))?
                     .entry(name)
                     .or_insert_with(|| json!({}));
             }
-            let fields = place.as_object_mut().ok_or_else(|| format!("{path}: {last} is in no message"))?;
+            let fields = place.as_object_mut().ok_or_else(|| format!("{path}: the parent of {last} is not a message"))?;
             match patch.word("Op") {
                 "remove" => drop(fields.shift_remove(last)),
                 _ => drop(fields.insert(last.to_owned(), patch.part("Value").0.clone())),
@@ -464,7 +470,8 @@ impl Changed<'_> {
         Ok(())
     }
 
-    /// The service that an extension asks, as Envoy asks it by gRPC, and the name of its cluster.
+    /// Returns the `GrpcService` message for the service that an extension calls, and the name of
+    /// its cluster.
     fn asked(&self, config: Arguments<'_>, own: &str, more: &mut More) -> Result<(Value, String), String> {
         let is_grpc = config.part("GrpcService").is_set();
         let service = config.part(if is_grpc { "GrpcService" } else { "HttpService" });
@@ -473,7 +480,7 @@ impl Changed<'_> {
             "" => {
                 let name = target.part("Service").word("Name");
                 let found = self.state.clusters.get(name).map(|cluster| names::cluster(name, cluster));
-                found.ok_or_else(|| format!("{name} is no upstream of the proxy"))?
+                found.ok_or_else(|| format!("{name} is not an upstream of the proxy"))?
             }
             uri => {
                 let (host, port) = uri.rsplit_once(':').unwrap_or((uri, ""));
@@ -497,7 +504,8 @@ impl Changed<'_> {
         Ok((asked, cluster))
     }
 
-    /// Asks a program whether a request or a connection may come in, after the intentions have allowed it.
+    /// Applies `builtin/ext-authz`: adds an external authorization filter, by default after the
+    /// intentions.
     fn add_authorization(&self, given: Arguments<'_>, value: &mut Value, more: &mut More) -> Result<(), String> {
         let (config, wish) = (given.part("Config"), given.part("InsertOptions"));
         let (service, cluster) = self.asked(config, "local_ext_authz", more)?;
@@ -506,7 +514,7 @@ impl Changed<'_> {
         let mut settings = json!({
             "stat_prefix": prefix,
             "transport_api_version": "V3",
-            // who cannot be asked has not said yes
+            // Fail closed by default if the service is unreachable.
             "failure_mode_allow": flag("FailureModeAllow"),
             "include_peer_certificate": flag("IncludePeerCertificate"),
         });
@@ -526,7 +534,7 @@ impl Changed<'_> {
         }
         if !has_requests {
             if http.is_set() {
-                return Err("connections that are not HTTP can be asked about by gRPC alone".to_owned());
+                return Err("a TCP listener requires a GrpcService for external authorization".to_owned());
             }
             let filter = named("envoy.filters.network.ext_authz", "filters.network.ext_authz.v3.ExtAuthz", settings);
             return network_filter_lists(value)
@@ -550,7 +558,7 @@ impl Changed<'_> {
             let remote = code.part("Remote");
             let name = remote.part("HttpURI").part("Service").word("Name");
             let found = self.state.clusters.get(name).map(|cluster| names::cluster(name, cluster));
-            let cluster = found.ok_or_else(|| format!("{name} is no upstream of the proxy"))?;
+            let cluster = found.ok_or_else(|| format!("{name} is not an upstream of the proxy"))?;
             let mut uri = json!({ "uri": remote.part("HttpURI").word("URI"), "cluster": cluster, "timeout": "5s" });
             copy(remote.part("HttpURI"), &[("Timeout", "timeout")], "envoy.config.core.v3.HttpUri", &mut uri)?;
             let mut source = json!({ "http_uri": uri, "sha256": remote.word("SHA256") });

@@ -1,5 +1,5 @@
-//! What people write in arguments of extensions, as messages of Envoy. They write names of fields in any letters, durations as everywhere in
-//! configurations, and a few things shorter than Envoy has them.
+//! Converts extension arguments into Envoy messages. Arguments may use field names in any case,
+//! Go-style durations, and shorthands for some messages.
 
 use crate::clusters::seconds;
 use crate::schema::{self, Field, Shape, Type};
@@ -8,10 +8,10 @@ use std::time::Duration;
 use tribune_mesh::entries::extensions::Arguments;
 use tribune_types::GoDuration;
 
-/// Copies arguments into the fields of a message, whose type is `kind`. Those that nobody has given are left out.
+/// Copies arguments into the fields of a message of type `kind`. Unset arguments are skipped.
 ///
 /// # Errors
-/// An argument that is no such field.
+/// Returns an error if an argument does not match its field.
 pub fn copy(given: Arguments<'_>, names: &[(&str, &str)], kind: &str, to: &mut Value) -> Result<(), String> {
     for (argument, name) in names {
         let part = given.part(argument);
@@ -31,11 +31,11 @@ fn fields(kind: &str) -> &'static [Field] {
     }
 }
 
-/// What a field holds, as often as it may be there.
+/// Converts the value of a singular, repeated or map field.
 fn held(field: &Field, value: &Value) -> Result<Value, String> {
     match (field.shape, value) {
         (Shape::List, Value::Array(items)) => items.iter().map(|item| message(field.kind, item)).collect(),
-        // one block of HCL stands for a list of one
+        // A single HCL block counts as a one-element list.
         (Shape::List, single) => Ok(json!([message(field.kind, single)?])),
         (Shape::Map(_), Value::Object(entries)) => {
             let entry = |(key, value): (&String, &Value)| Ok((key.clone(), message(field.kind, value)?));
@@ -49,7 +49,7 @@ fn message(kind: &str, value: &Value) -> Result<Value, String> {
     match (kind, value) {
         ("google.protobuf.Duration", _) => {
             let time = value.as_str().and_then(|text| text.parse::<GoDuration>().ok()).filter(|time| time.0 >= 0);
-            let time = time.ok_or_else(|| format!("{value} is no duration"))?;
+            let time = time.ok_or_else(|| format!("{value} is not a duration"))?;
             Ok(seconds(Duration::from_nanos(time.0.unsigned_abs())).into())
         }
         ("envoy.type.matcher.v3.ListStringMatcher", Value::Array(_) | Value::Object(_)) => {
@@ -73,7 +73,7 @@ fn message(kind: &str, value: &Value) -> Result<Value, String> {
     }
 }
 
-/// Any value, as OpenTelemetry has it.
+/// Converts a value to an OpenTelemetry `AnyValue`.
 fn any(value: &Value) -> Value {
     match value {
         Value::Null => json!({}),
@@ -127,6 +127,6 @@ mod tests {
         }
         assert_eq!(message(retries, &json!({ "Retries": 3 })), Err("Retries is unknown".to_owned()));
         let wrong = message(retries, &json!({ "RetryBackOff": { "BaseInterval": 3 } }));
-        assert_eq!(wrong, Err("RetryBackOff: BaseInterval: 3 is no duration".to_owned()));
+        assert_eq!(wrong, Err("RetryBackOff: BaseInterval: 3 is not a duration".to_owned()));
     }
 }

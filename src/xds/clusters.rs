@@ -1,4 +1,4 @@
-//! Clusters and their endpoints (`spec/mesh.md` 13.2, 19.1, 19.2).
+//! Builds Envoy clusters (CDS) and endpoints (EDS) (`spec/mesh.md` 13.2, 19.1, 19.2).
 
 use crate::functions;
 use crate::names;
@@ -7,18 +7,18 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tribune_mesh::proxy_state::*;
 
-/// The most that a limit can be; Envoy has 1024 where nothing is said.
+/// The threshold that disables a circuit breaker. Envoy's default would be 1024.
 const UNLIMITED: u32 = u32::MAX;
 
 /// Resources by name.
 pub type Found = Vec<(String, Value)>;
 
-/// A JSON duration.
+/// Formats a duration as protobuf JSON.
 pub fn seconds(time: Duration) -> String {
     format!("{}.{:09}s", time.as_secs(), time.subsec_nanos())
 }
 
-/// Where something is, as Envoy writes it.
+/// Builds an Envoy `Address`.
 pub fn address(address: &Address) -> Value {
     match address {
         Address::Tcp(address) => socket(&address.ip().to_string(), address.port()),
@@ -27,12 +27,13 @@ pub fn address(address: &Address) -> Value {
     }
 }
 
-/// A host and port, as Envoy writes them.
+/// Builds an Envoy `Address` from a host and port.
 pub fn socket(host: &str, port: u16) -> Value {
     json!({ "socket_address": { "address": host, "port_value": port } })
 }
 
-/// The clusters that one of the model comes to, by their names, and the endpoints of those that ask for them.
+/// Returns the Envoy clusters for one cluster of the model, and the load assignments of those that
+/// use EDS.
 pub fn clusters(key: &str, cluster: &Cluster) -> (Found, Found) {
     let name = names::cluster(key, cluster);
     if let Some(function) = functions::of(cluster) {
@@ -44,7 +45,7 @@ pub fn clusters(key: &str, cluster: &Cluster) -> (Found, Found) {
         let (mut value, assigned) = (single(&name, cluster, target), assignment(&name, target));
         let has_names = target.endpoints.iter().any(|endpoint| matches!(endpoint.address, Address::Host(..)));
         let kind = match &target.peer {
-            // names are looked up by clusters alone
+            // EDS cannot resolve host names.
             _ if has_names => "STRICT_DNS",
             None => "STATIC",
             Some(_) => "EDS",
@@ -95,7 +96,7 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
         "name": name,
         "connect_timeout": seconds(cluster.connect_timeout),
         "lb_policy": policy,
-        // all instances that are left take the requests, and those that fail their checks none
+        // Disable panic mode: healthy instances take all requests, and unhealthy ones none.
         "common_lb_config": { "healthy_panic_threshold": {} },
         "circuit_breakers": { "thresholds": [{
             "max_connections": most(cluster.limits.connections),
@@ -118,21 +119,23 @@ fn single(name: &str, cluster: &Cluster, target: &Target) -> Value {
         value["transport_socket"] = secrets::outwards(tls, &target.endpoints);
     }
     if matches!(cluster.protocol, Protocol::Http2 | Protocol::Grpc) {
-        // the application gets what its caller speaks
+        // The local application gets the protocol that its caller used.
         let how = if target.peer.is_some() { "explicit_http_config" } else { "use_downstream_protocol_config" };
         speak_http2(&mut value, how);
     }
     value
 }
 
-/// Has a cluster speak HTTP/2; `how` is one of the ways that Envoy has to choose the protocol.
+/// Enables HTTP/2 on a cluster. `how` is the field of `HttpProtocolOptions` that selects the
+/// protocol.
 pub fn speak_http2(cluster: &mut Value, how: &str) {
     let name = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     let options = json!({ "@type": format!("type.googleapis.com/{name}"), how: { "http2_protocol_options": {} } });
     cluster["typed_extension_protocol_options"] = json!({ name: options });
 }
 
-/// A cluster of one program that the model does not have; `kind` is how it is found.
+/// Builds a cluster with a single endpoint that is not part of the model. `kind` is its discovery
+/// type.
 pub fn alone(name: &str, kind: &str, connect_timeout: Duration, place: (&str, u16)) -> Value {
     let endpoint = json!({ "endpoint": { "address": socket(place.0, place.1) } });
     json!({
@@ -143,8 +146,9 @@ pub fn alone(name: &str, kind: &str, connect_timeout: Duration, place: (&str, u1
     })
 }
 
-/// The endpoints of a target. One that is healthy is enough to take all that comes: Envoy would else send a part of it to the next target as soon
-/// as a third of them is gone.
+/// Builds the load assignment of a target. The overprovisioning factor lets one healthy endpoint
+/// take all traffic. By default, Envoy would start to fail over once about a third of them is
+/// unhealthy.
 fn assignment(name: &str, target: &Target) -> Value {
     let endpoint = |endpoint: &Endpoint| {
         json!({
@@ -162,7 +166,7 @@ fn assignment(name: &str, target: &Target) -> Value {
     })
 }
 
-/// The cluster of connections that go where they were meant for.
+/// Builds the passthrough cluster, which forwards connections to their original destination.
 pub fn elsewhere() -> (String, Value) {
     let value = json!({
         "name": names::ELSEWHERE,

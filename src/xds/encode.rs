@@ -1,7 +1,9 @@
-//! Messages for Envoy from JSON as its documentation and `config_dump` write it, in protobuf's wire format
-//! (<https://protobuf.dev/programming-guides/encoding/>, <https://protobuf.dev/programming-guides/json/>).
+//! Encodes Envoy messages from their JSON form, as used in its documentation and `config_dump`,
+//! into the protobuf wire format (<https://protobuf.dev/programming-guides/encoding/>,
+//! <https://protobuf.dev/programming-guides/json/>).
 //!
-//! One table and one function know all messages, so that users may hand in JSON of their own and nothing is compiled for any of them.
+//! The encoder is driven by a schema table, so users can supply their own JSON and no code is
+//! generated per message.
 
 use crate::schema::{self, Field, Shape, Type};
 use base64::Engine;
@@ -9,19 +11,19 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value};
 use std::fmt;
 
-/// What a message that travels as an `Any` says of its type.
+/// The JSON key for the type URL of an `Any`.
 const TYPE_KEY: &str = "@type";
 
-/// What stands before the name of a type in an `Any`.
+/// The prefix of type URLs.
 pub const TYPE_PREFIX: &str = "type.googleapis.com/";
 
-/// Levels of messages in each other; none that Envoy takes has as many.
+/// Maximum nesting depth of messages. It exceeds that of any message that Envoy accepts.
 const DEPTH: usize = 64;
 
-/// Why something is no message.
+/// An error for JSON that is not a valid message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Invalid {
-    /// The way to it, from the inside.
+    /// Path to the invalid field, innermost first.
     path: Vec<String>,
     text: String,
 }
@@ -51,18 +53,19 @@ impl std::error::Error for Invalid {}
 
 type Result<T> = std::result::Result<T, Invalid>;
 
-/// The message with this name.
+/// Encodes JSON as the named message type.
 ///
 /// # Errors
-/// A field that the message does not have, or a value that the field cannot hold, with the way to it.
+/// Returns an error with the path of an unknown field or invalid value.
 pub fn encode(name: &str, value: &Value) -> Result<Vec<u8>> {
     message(name, value, 0)
 }
 
-/// The same message with each field under the name that it has in the table, so that one can look for it.
+/// Rewrites all field names of a message to their snake_case schema names, so that callers can look
+/// them up.
 ///
 /// # Errors
-/// A field that the message does not have.
+/// Returns an error for an unknown field.
 pub fn plain(name: &str, value: &Value) -> Result<Value> {
     if name == "google.protobuf.Any" {
         let name = value[TYPE_KEY].as_str().and_then(|url| url.rsplit_once('/')).map_or("", |(_, name)| name);
@@ -94,7 +97,7 @@ pub fn plain(name: &str, value: &Value) -> Result<Value> {
     given.iter().map(field).collect::<Result<_>>().map(Value::Object)
 }
 
-/// How a value is introduced on the wire.
+/// A protobuf wire type.
 #[derive(Clone, Copy)]
 enum Wire {
     Varint = 0,
@@ -115,7 +118,7 @@ fn tag(number: u32, wire: Wire, out: &mut Vec<u8>) {
     varint(u64::from(number) << 3 | wire as u64, out);
 }
 
-/// Bytes with their length before them.
+/// Writes a length-delimited field.
 fn delimited(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
     tag(number, Wire::Length, out);
     varint(bytes.len() as u64, out);
@@ -128,7 +131,7 @@ fn object(value: &Value) -> Result<&Map<String, Value>> {
 
 fn message(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
     if depth > DEPTH {
-        return Err(Invalid::new("too many levels"));
+        return Err(Invalid::new("message is nested too deeply"));
     }
     if let Some(short) = name.strip_prefix("google.protobuf.") {
         return well_known(short, value, depth);
@@ -145,7 +148,7 @@ fn message(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Whether JSON calls a field so: `connect_timeout`, or `connectTimeout`.
+/// Returns whether a JSON key names a field, as in `connect_timeout` or `connectTimeout`.
 fn is_called(name: &str, key: &str) -> bool {
     name == key || {
         let mut after_line = false;
@@ -162,7 +165,7 @@ fn put(field: &Field, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<
         Shape::Single => single(field.number, field.kind, value, depth, out),
         Shape::List => {
             let items = value.as_array().ok_or_else(|| Invalid::new(format!("expected a list, got {value}")))?;
-            // readers take numbers one by one as well as packed
+            // Decoders accept repeated numbers both unpacked and packed.
             items.iter().try_for_each(|item| single(field.number, field.kind, item, depth, out))
         }
         Shape::Map(key_kind) => {
@@ -179,7 +182,7 @@ fn put(field: &Field, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<
 
 fn single(number: u32, kind: &str, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let wrong = || Invalid::new(format!("expected {kind}, got {value}"));
-    // JSON has 64 bits as text, and keys of maps are text
+    // JSON represents 64-bit integers and map keys as strings.
     let text = match value {
         Value::Number(number) => number.to_string(),
         Value::Bool(yes) => yes.to_string(),
@@ -227,7 +230,7 @@ fn single(number: u32, kind: &str, value: &Value, depth: usize, out: &mut Vec<u8
     Ok(())
 }
 
-/// Messages that have a JSON form of their own.
+/// Encodes a well-known type, which has a special JSON form.
 fn well_known(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
     let mut out = Vec::new();
     match name {
@@ -276,10 +279,10 @@ fn well_known(name: &str, value: &Value, depth: usize) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// A `google.protobuf.Value`.
+/// Encodes a `google.protobuf.Value`.
 fn any_json(value: &Value, depth: usize) -> Result<Vec<u8>> {
     if depth > DEPTH {
-        return Err(Invalid::new("too many levels"));
+        return Err(Invalid::new("message is nested too deeply"));
     }
     let mut out = Vec::new();
     match value {

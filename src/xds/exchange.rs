@@ -1,55 +1,56 @@
-//! What is told when: the incremental variant of the xDS protocol
-//! (<https://www.envoyproxy.io/docs/envoy/latest/api-docs/xds_protocol>, `spec/mesh.md` 13.1). Without sockets and clock: requests and
-//! resources go in, responses come out.
+//! The state machine of the incremental (delta) xDS protocol: subscriptions, ACKs and NACKs, and
+//! the order of updates (<https://www.envoyproxy.io/docs/envoy/latest/api-docs/xds_protocol>,
+//! `spec/mesh.md` 13.1). It does no I/O: requests and resources go in, and responses come out.
 
 use crate::encode::TYPE_PREFIX;
 use crate::messages::{Any, DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource};
 use crate::resources::{Kind, Resources};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names that one Envoy may ask for, of each kind.
+/// Maximum number of resource names that one Envoy may subscribe to, per resource type.
 pub const MOST_NAMES: usize = 100_000;
 
-/// Bytes of the names and versions that one Envoy may have stored, of each kind.
+/// Maximum size of the names and versions stored for one Envoy, per resource type.
 const MAX_STORED_BYTES: usize = 32 << 20;
 
-/// Name that stands for all.
+/// The wildcard resource name.
 const ALL: &str = "*";
 
-/// An exchange with one Envoy.
+/// The state of a delta xDS stream with one Envoy.
 #[derive(Default)]
 pub struct Exchange {
     resources: Resources,
-    /// There is something to tell: before the first state even "nothing" would be wrong.
+    /// Whether the first resources have arrived. Before that, even an empty response would be
+    /// wrong.
     is_ready: bool,
     answers: u64,
     kinds: [Subscription; Kind::ALL.len()],
 }
 
-/// What Envoy has of a kind, and wants.
+/// Envoy's subscription and known versions for one resource type.
 #[derive(Default)]
 struct Subscription {
-    /// It has asked, and no answer has gone out since: it waits for one even when there is nothing new.
+    /// Whether Envoy has subscribed and is waiting for a response, even an empty one.
     is_waiting: bool,
     all: bool,
     names: BTreeSet<String>,
     /// Versions that were sent.
     sent: BTreeMap<String, String>,
-    /// The answer that was not acknowledged yet.
+    /// Nonce of the response that has not been acknowledged yet.
     open: Option<String>,
 }
 
-/// A response that Envoy did not take.
+/// A response that Envoy rejected.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// What it was about.
+    /// Type of the rejected resources.
     pub kind: Kind,
-    /// Why, in Envoy's words.
+    /// Envoy's error message.
     pub why: String,
 }
 
 impl Subscription {
-    /// What is left of [`MAX_STORED_BYTES`].
+    /// Returns the unused part of [`MAX_STORED_BYTES`].
     fn free_bytes(&self) -> usize {
         let versions = self.sent.iter().map(|(name, version)| name.len() + version.len());
         MAX_STORED_BYTES.saturating_sub(self.names.iter().map(String::len).chain(versions).sum())
@@ -61,15 +62,16 @@ impl Subscription {
 }
 
 impl Exchange {
-    /// From now on these are the resources.
+    /// Replaces the current resources.
     pub fn update(&mut self, resources: Resources) {
         (self.resources, self.is_ready) = (resources, true);
     }
 
-    /// Takes a request. Types that are not known are passed over.
+    /// Processes a request. Unknown resource types are ignored.
     ///
     /// # Errors
-    /// It is about an answer that Envoy does not take. It keeps what it had, and is told of the next change.
+    /// Returns an error if the request is a NACK. Envoy keeps its previous resources and is sent
+    /// the next change.
     pub fn take(&mut self, request: DeltaDiscoveryRequest) -> Result<(), Refusal> {
         let Some(kind) = Kind::of_url(&request.type_url) else { return Ok(()) };
         let asked = &mut self.kinds[kind as usize];
@@ -93,7 +95,7 @@ impl Exchange {
             if name == ALL {
                 (asked.all, asked.is_waiting) = (true, true);
             } else if asked.names.len() < MOST_NAMES && reserve(name.len()) {
-                // who subscribes anew has forgotten what there was
+                // A client that subscribes again has dropped its copy.
                 if !is_first {
                     asked.sent.remove(&name);
                 }
@@ -115,20 +117,20 @@ impl Exchange {
         self.kinds[kind as usize].open.is_some()
     }
 
-    /// Whether Envoy lacks something of a kind.
+    /// Returns whether Envoy lacks the current version of a subscribed resource.
     fn lacks(&self, kind: Kind) -> bool {
         let asked = &self.kinds[kind as usize];
         let known = self.resources.of(kind);
         known.iter().any(|(name, new)| asked.wants(name) && asked.sent.get(name) != Some(&new.version))
     }
 
-    /// Whether Envoy has something of a kind that is no more.
+    /// Returns whether Envoy has a resource that no longer exists.
     fn has_old(&self, kind: Kind) -> bool {
         let asked = &self.kinds[kind as usize];
         asked.all && asked.sent.keys().any(|name| !self.resources.of(kind).contains_key(name))
     }
 
-    /// The next response, if there is one now.
+    /// Returns the next response that can be sent now, if any.
     pub fn respond(&mut self) -> Option<DeltaDiscoveryResponse> {
         if !self.is_ready {
             return None;
@@ -137,13 +139,13 @@ impl Exchange {
     }
 
     fn next_of(&mut self, kind: Kind) -> Option<DeltaDiscoveryResponse> {
-        // a listener must not lead to what is not there yet
+        // Make before break: listeners and routes wait for their clusters and endpoints.
         let is_early = matches!(kind, Kind::Listener | Kind::Routes)
             && [Kind::Cluster, Kind::Endpoints].into_iter().any(|kind| self.is_open(kind) || self.lacks(kind));
         if self.is_open(kind) || is_early {
             return None;
         }
-        // and what one leads to must not go before it
+        // Likewise, a cluster is removed only after the listeners and routes that refer to it.
         let may_remove = kind != Kind::Cluster
             || ![Kind::Listener, Kind::Routes]
                 .into_iter()
@@ -170,7 +172,7 @@ impl Exchange {
         asked.open = Some(nonce.clone());
         removed_resources.iter().for_each(|name| drop(asked.sent.remove(name)));
         asked.sent.extend(resources.iter().map(|resource| (resource.name.clone(), resource.version.clone())));
-        // Envoy forgets what belongs to something that it gets anew
+        // When a cluster or listener is updated, Envoy needs its endpoints or routes again.
         let child = match kind {
             Kind::Cluster => Some(Kind::Endpoints),
             Kind::Listener => Some(Kind::Routes),

@@ -1,4 +1,4 @@
-//! Functions of AWS that are called in the place of a service (`spec/mesh.md` 2.13).
+//! Builds clusters that invoke AWS Lambda functions instead of a service (`spec/mesh.md` 2.13).
 
 use crate::clusters::alone;
 use crate::listeners::named;
@@ -7,15 +7,16 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tribune_mesh::proxy_state::{Cluster, Function};
 
-/// The function that a cluster stands for.
+/// Returns the function that a cluster invokes, if any.
 pub fn of(cluster: &Cluster) -> Option<&Arc<Function>> {
     cluster.targets.first()?.function.as_ref()
 }
 
-/// The cluster that makes calls of the requests that it gets. That is the last thing that happens to a request: a call is signed with its path and
-/// headers, and what a route changes afterwards would break it.
+/// Builds a cluster that turns requests into Lambda invocations. The Lambda filter is an upstream
+/// filter so that it runs last: the signature covers the path and headers, and a later change by a
+/// route would invalidate it.
 pub fn cluster(name: &str, cluster: &Cluster, function: &Function) -> Value {
-    // China is another cloud, with names of its own
+    // The China regions have their own domain.
     let end = if function.region.starts_with("cn-") { ".cn" } else { "" };
     let host = format!("lambda.{}.amazonaws.com{end}", function.region);
     let mut value = alone(name, "LOGICAL_DNS", cluster.connect_timeout, (&host, 443));

@@ -1,18 +1,21 @@
-//! Envoy as a reader of what proxies are told (`spec/mesh.md` 13, 19): a [`ProxyState`](tribune_mesh::proxy_state::ProxyState) as resources of
-//! its API, and the order in which it is told of them. Sockets and tokens are the affair of the gRPC port.
+//! The Envoy xDS control plane, without its transport (`spec/mesh.md` 13, 19).
 //!
-//! | file | what it holds |
+//! A [`Translator`] turns a [`ProxyState`](tribune_mesh::proxy_state::ProxyState) into versioned
+//! [`Resources`]. A [`DeltaSession`] decides which of them to send to one Envoy, and in which order.
+//! The gRPC server handles connections and ACL tokens.
+//!
+//! | module | contents |
 //! |---|---|
-//! | `clusters`, `listeners`, `routes`, `secrets` | resources, as JSON like in Envoy's documentation |
-//! | `rules`, `tokens`, `matching` | who may come in |
-//! | `mesh` | what the `mesh` entry says for all proxies |
-//! | `additions` | what users say about Envoy alone: access logs, resources of their own, extensions |
-//! | `arguments` | what extensions are told, in the words of Envoy |
-//! | `names` | how resources are called |
-//! | `schema`, `encode` | JSON to protobuf, by a table of Envoy's messages |
+//! | `clusters`, `listeners`, `routes`, `secrets` | CDS and EDS, LDS, RDS and SDS resources, built as JSON |
+//! | `rbac`, `jwt_authn`, `matching` | intentions as RBAC and JWT filters |
+//! | `mesh` | settings from the `mesh` entry |
+//! | `extensions` | access logs, escape hatches and Envoy extensions |
+//! | `arguments` | conversion of extension arguments into Envoy messages |
+//! | `names` | resource names |
+//! | `schema`, `encode` | JSON to protobuf encoding, driven by a schema table |
 //! | `budget` | memory budgets for the resources of one proxy |
-//! | `resources` | all of it for a state, with versions |
-//! | `exchange`, `messages` | what is told when |
+//! | `resources` | translation of a whole state, with versions and caching |
+//! | `delta`, `messages` | the delta xDS protocol |
 
 mod additions;
 mod arguments;

@@ -1,4 +1,4 @@
-//! Listeners (`spec/mesh.md` 13.2, 15.3).
+//! Builds Envoy listeners (LDS) and their filter chains (`spec/mesh.md` 13.2, 15.3).
 
 use crate::additions::Side;
 use crate::budget::{Budget, MAX_COPIED_BYTES, heap_bytes, log_too_large};
@@ -9,21 +9,21 @@ use serde_json::{Map, Value, json};
 use std::net::IpAddr;
 use tribune_mesh::proxy_state::*;
 
-/// A filter, or anything else that has a name and a configuration of the type `envoy.extensions.…`.
+/// Builds a filter or another named extension with a typed configuration under `envoy.extensions`.
 pub fn named(name: &str, kind: &str, mut settings: Value) -> Value {
     settings["@type"] = format!("type.googleapis.com/envoy.extensions.{kind}").into();
     json!({ "name": name, "typed_config": settings })
 }
 
-/// What the filters of a listener have in common.
+/// Builds the terminal network filter of a listener.
 struct Filters<'a> {
     state: &'a ProxyState,
-    /// Prefix of its metrics.
+    /// The `stat_prefix` of its metrics.
     prefix: &'a str,
 }
 
 impl Filters<'_> {
-    /// Passes connections on as they are.
+    /// Builds a TCP proxy filter.
     fn connections(&self, cluster: Value) -> Value {
         let mut settings =
             json!({ "stat_prefix": self.prefix, "access_log": additions::access_logs(&self.state.settings) });
@@ -32,7 +32,8 @@ impl Filters<'_> {
         named("envoy.filters.network.tcp_proxy", "filters.network.tcp_proxy.v3.TcpProxy", settings)
     }
 
-    /// Looks at requests; `filters` come before the one that sends them on. The routes are asked for by their name.
+    /// Builds an HTTP connection manager. `filters` run before the router, and the routes come from
+    /// RDS.
     fn requests(&self, listener: &Listener, mut filters: Vec<Value>) -> Value {
         if listener.protocol == Protocol::Grpc {
             let all = json!({ "stats_for_all_methods": true });
@@ -66,19 +67,20 @@ impl Filters<'_> {
     }
 }
 
-/// Name of the routes of a listener.
+/// Returns the name of a listener's route configuration.
 pub fn route_name(listener: &Listener) -> String {
     listener.name.clone()
 }
 
-/// What filters do otherwise on the routes of a listener: its rules are there, so that a changed one holds for requests on open connections.
+/// Returns the per-route filter configuration. The RBAC rules are in the routes so that a change
+/// also applies to requests on open connections.
 fn on_routes(listener: &Listener) -> Value {
     let Accept::Mesh(rules) = &listener.accept else { return json!({}) };
     let kind = "type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute";
     json!({ "envoy.filters.http.rbac": { "@type": kind, "rbac": { "rules": rules::of_requests(rules) } } })
 }
 
-/// The routes of a listener, if it looks at requests.
+/// Returns the route configuration of an HTTP listener.
 pub fn routes(listener: &Listener, clusters: &Clusters<'_>) -> Option<(String, Value)> {
     let name = route_name(listener);
     let value = listener
@@ -88,7 +90,7 @@ pub fn routes(listener: &Listener, clusters: &Clusters<'_>) -> Option<(String, V
     Some((name, value?))
 }
 
-/// Where connections go that are not looked into: the routes are for all of them, and the first has them.
+/// Returns the cluster or weighted clusters of a TCP listener, which always uses its first route.
 fn destination(listener: &Listener, clusters: &Clusters<'_>) -> Option<Value> {
     let name = |key: &str| names::called(key, clusters);
     match listener.routes.first()?.splits.as_slice() {
@@ -101,7 +103,7 @@ fn destination(listener: &Listener, clusters: &Clusters<'_>) -> Option<Value> {
     }
 }
 
-/// What is spoken inside of TLS, as its handshake calls it.
+/// Returns the ALPN identifiers for a protocol.
 fn protocols(protocol: Protocol) -> &'static [&'static str] {
     match protocol {
         Protocol::Tcp => &[],
@@ -110,7 +112,7 @@ fn protocols(protocol: Protocol) -> &'static [&'static str] {
     }
 }
 
-/// The filters of a listener, and the TLS before them.
+/// Builds the filter chain of a listener, including its transport socket.
 fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datacenter: &str) -> Map<String, Value> {
     let is_public = matches!(listener.accept, Accept::Mesh(_));
     let is_exposed = listener.name.starts_with("exposed:");
@@ -152,7 +154,7 @@ fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datac
         let mut of_requests = Vec::new();
         if let Accept::Mesh(rules) = &listener.accept {
             of_requests.extend(tokens::filter(rules));
-            // whoever comes before there are routes with rules is refused
+            // Deny all requests until the routes, which carry the rules, have arrived.
             let nobody = json!({ "rules": {} });
             of_requests.push(named("envoy.filters.http.rbac", "filters.http.rbac.v3.RBAC", nobody));
         }
@@ -164,7 +166,7 @@ fn chain(listener: &Listener, clusters: &Clusters<'_>, state: &ProxyState, datac
     chain
 }
 
-/// A listener with a socket of its own.
+/// Builds a listener that has its own socket.
 fn own(name: &str, listener: &Listener, chains: &[Map<String, Value>], filters: &[Value]) -> Value {
     let is_public = matches!(listener.accept, Accept::Mesh(_) | Accept::ByName);
     let address = match &listener.bind {
@@ -181,12 +183,13 @@ fn own(name: &str, listener: &Listener, chains: &[Map<String, Value>], filters: 
     })
 }
 
-/// Looks up for which address a connection was meant that the system redirected.
+/// Builds the listener filter that restores the original destination of a redirected connection.
 fn original() -> Value {
     named("envoy.filters.listener.original_dst", "filters.listener.original_dst.v3.OriginalDst", json!({}))
 }
 
-/// The listener that has all connections that the system redirected, by the addresses for which they were meant.
+/// Builds the transparent proxy's outbound listener, which selects a filter chain by original
+/// destination.
 fn redirected(outbound: &Outbound, chains: Vec<Map<String, Value>>, state: &ProxyState) -> Value {
     let mut value = json!({
         "name": names::listener_at(names::OUTBOUND, outbound.bind),
@@ -195,7 +198,7 @@ fn redirected(outbound: &Outbound, chains: Vec<Map<String, Value>>, state: &Prox
         "filter_chains": [],
         "listener_filters": [original()],
     });
-    // assigned because `json!` would copy them
+    // Assigned because `json!` would copy them.
     value["filter_chains"] = chains.into();
     if outbound.elsewhere {
         let to = Filters { state, prefix: "upstream.original-destination" };
@@ -212,7 +215,8 @@ fn ranges(addresses: &[IpAddr]) -> Value {
     json!({ "prefix_ranges": addresses.iter().map(range).collect::<Vec<_>>() })
 }
 
-/// Filters that let nobody in: whoever connects sees that a gateway is there, with nothing behind it yet.
+/// Builds a filter chain that denies every connection. It lets clients see that a gateway is up
+/// before it has any services.
 fn nobody() -> Map<String, Value> {
     let settings = json!({ "stat_prefix": "nobody", "rules": {} });
     let refuse = named("envoy.filters.network.rbac", "filters.network.rbac.v3.RBAC", settings);
@@ -228,8 +232,8 @@ fn are_shared_chains_too_large(state: &ProxyState, is_shared: fn(&Bind) -> bool)
     bytes.saturating_mul(state.listeners.iter().filter(|listener| is_shared(&listener.bind)).count()) > MAX_COPIED_BYTES
 }
 
-/// Builds the listeners of a state one at a time and passes each to `emit` with its name and side.
-/// Outbound listeners are skipped once `budget` is exhausted.
+/// Builds the listeners of a state one at a time and passes each to `emit` with its name and
+/// direction. Outbound listeners are skipped once `budget` is exhausted.
 pub fn listeners(
     state: &ProxyState,
     clusters: &Clusters<'_>,
@@ -249,11 +253,11 @@ pub fn listeners(
             _ => continue,
         };
         let mut chain = chain(listener, clusters, state, datacenter);
-        // without a filter chain, connections to a virtual IP would be passed through
+        // Without a filter chain, connections to a virtual IP would be passed through.
         if matches!(listener.bind, Bind::Redirected(_)) && chain.get("filters") == Some(&json!([])) {
             chain = nobody();
         }
-        // one that leads nowhere is none
+        // Omit a chain that has no filters.
         if chain.get("filters").is_some_and(|filters| filters.as_array().is_some_and(|filters| !filters.is_empty())) {
             chain.insert("name".to_owned(), listener.name.clone().into());
             chain.insert("filter_chain_match".to_owned(), matched);

@@ -1,15 +1,15 @@
-//! Which requests something is about, in the forms that routes and rules have for it.
+//! Builds Envoy's request matchers for routes and RBAC rules.
 
 use crate::spellings;
 use serde_json::{Value, json};
 use tribune_mesh::proxy_state::{Action, FieldMatch, PathMatch, Permission, RequestMatch, ValueMatch};
 
-/// A pattern for the whole text.
+/// Builds a `RegexMatcher`, which matches the whole string.
 pub fn regex(pattern: &str) -> Value {
     json!({ "regex": pattern })
 }
 
-/// A demand on a text; none when any will do.
+/// Builds a `StringMatcher`, or `None` if any value matches.
 fn text(value: &ValueMatch, ignore_case: bool) -> Option<Value> {
     let (form, text) = match value {
         ValueMatch::Present => return None,
@@ -17,7 +17,7 @@ fn text(value: &ValueMatch, ignore_case: bool) -> Option<Value> {
         ValueMatch::Prefix(text) => ("prefix", json!(text)),
         ValueMatch::Suffix(text) => ("suffix", json!(text)),
         ValueMatch::Contains(text) => ("contains", json!(text)),
-        // patterns have no other way to say it
+        // Envoy's `ignore_case` does not apply to regular expressions.
         ValueMatch::Regex(pattern) if ignore_case => {
             return Some(json!({ "safe_regex": regex(&format!("(?i:{pattern})")) }));
         }
@@ -26,7 +26,7 @@ fn text(value: &ValueMatch, ignore_case: bool) -> Option<Value> {
     Some(json!({ form: text, "ignore_case": ignore_case }))
 }
 
-/// A demand on a header or a parameter.
+/// Builds a matcher for a header or query parameter.
 pub fn field(field: &FieldMatch) -> Value {
     let mut demand = match text(&field.value, field.ignore_case) {
         Some(text) => json!({ "name": field.name, "string_match": text }),
@@ -38,8 +38,8 @@ pub fn field(field: &FieldMatch) -> Value {
     demand
 }
 
-/// What must stand somewhere in a header. Envoy compares several headers of one name as one text with commas between them: the value may be any part of
-/// it. Expressions end at commas then, and `\C` is any byte, also one that is no text.
+/// Widens a condition to match any element of a repeated header, whose values Envoy joins with
+/// commas. The pattern is delimited by commas, and `\C` matches any byte, including invalid UTF-8.
 fn in_any_part(value: &ValueMatch) -> ValueMatch {
     let part = match value {
         ValueMatch::Present | ValueMatch::Contains(_) => return value.clone(),
@@ -47,7 +47,8 @@ fn in_any_part(value: &ValueMatch) -> ValueMatch {
         ValueMatch::Prefix(text) => format!(r"{}\C*", regex::escape(text)),
         ValueMatch::Suffix(text) => format!(r"\C*{}", regex::escape(text)),
         ValueMatch::Regex(pattern) => {
-            // the whole text is compared anyhow, and a part has no such ends
+            // Strip the anchors: the whole string is matched anyway, and they would not match
+            // around an element.
             let pattern = pattern.strip_prefix('^').unwrap_or(pattern);
             let is_end = |rest: &&str| (rest.len() - rest.trim_end_matches('\\').len()).is_multiple_of(2);
             format!("(?:{})", pattern.strip_suffix('$').filter(is_end).unwrap_or(pattern))
@@ -90,14 +91,14 @@ pub fn permitted(permission: &Permission) -> Vec<Value> {
     permission.matches.headers.iter().map(rule).chain(methods).collect()
 }
 
-/// Methods, as a demand on the header that HTTP/2 has for them.
+/// Builds a matcher for the `:method` pseudo-header, or `None` if any method matches.
 pub fn methods(methods: &[String], ignore_case: bool) -> Option<Value> {
     let names: Vec<String> = methods.iter().map(|method| regex::escape(method)).collect();
     let matcher = text(&ValueMatch::Regex(names.join("|")), ignore_case);
     (!names.is_empty()).then(|| json!({ "name": ":method", "string_match": matcher }))
 }
 
-/// All demands on headers.
+/// Returns the header and method matchers of a route.
 pub fn headers(matches: &RequestMatch) -> Vec<Value> {
     matches.headers.iter().map(field).chain(methods(&matches.methods, false)).collect()
 }

@@ -1,4 +1,4 @@
-//! What the `mesh` entry says for all proxies (`spec/mesh.md` 2.9), in Envoy's words.
+//! Applies the `mesh` config entry to Envoy resources (`spec/mesh.md` 2.9).
 
 use crate::listeners::named;
 use crate::secrets::parameters;
@@ -8,12 +8,12 @@ use tribune_mesh::entries::parts::TlsBounds;
 use tribune_mesh::entries::whole::{MeshTls, Normalization};
 use tribune_mesh::proxy_state::{Accept, ProxyState};
 
-/// The bounds of TLS between proxies in one direction.
+/// Returns the TLS settings between proxies for one direction.
 pub fn bounds(state: &ProxyState, of: fn(&MeshTls) -> Option<&TlsBounds>) -> Option<&TlsBounds> {
     of(state.mesh.as_ref()?.tls.as_ref()?)
 }
 
-/// Keeps TLS within bounds.
+/// Sets the TLS versions and cipher suites of a transport socket.
 pub fn bind(socket: &mut Value, bounds: Option<&TlsBounds>) {
     if let Some(TlsBounds { tls_min_version, tls_max_version, cipher_suites }) = bounds {
         let parameters = parameters(tls_min_version, tls_max_version, cipher_suites);
@@ -21,7 +21,8 @@ pub fn bind(socket: &mut Value, bounds: Option<&TlsBounds>) {
     }
 }
 
-/// What a service learns of the certificate of its caller: who it is, behind what the caller says itself, or nothing at all.
+/// Configures the `x-forwarded-client-cert` header: Envoy either appends the caller's identity to
+/// it or removes it.
 pub fn introduce(state: &ProxyState, manager: &mut Value) {
     if state.mesh.as_ref().is_some_and(|mesh| mesh.hides_callers()) {
         manager["forward_client_cert_details"] = "SANITIZE".into();
@@ -32,8 +33,9 @@ pub fn introduce(state: &ProxyState, manager: &mut Value) {
         json!({ "subject": true, "cert": true, "chain": true, "dns": true, "uri": true });
 }
 
-/// How requests to a service are read before rules look at them. `//admin` and `/%2fadmin` are `/admin` for many programs: where
-/// intentions are about requests, they and the service see the same path, unless the entry wants it otherwise.
+/// Configures request normalization, which runs before RBAC. Many applications treat `//admin` and
+/// `/%2fadmin` as `/admin`. With L7 intentions, slashes are therefore merged and unescaped so that
+/// the rules and the service see the same path, unless the `mesh` entry overrides that.
 pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
     let unsaid = Normalization::default();
     let told = state.mesh.as_ref().and_then(|mesh| mesh.normalization()).unwrap_or(&unsaid);
@@ -57,8 +59,8 @@ pub fn read_requests(state: &ProxyState, manager: &mut Value, has_rules: bool) {
     }
 }
 
-/// Removes the aliases of the headers that only the proxy may set, before any filter sees the request.
-/// Envoy itself handles only the exact names. Call it after [`read_requests`].
+/// Removes the aliases of the headers that only the proxy may set, before any filter sees the
+/// request. Envoy itself handles only the exact names. Call it after [`configure_normalization`].
 pub fn remove_forged_headers(accept: &Accept, manager: &mut Value) {
     let mut names = vec!["x-forwarded-client-cert"];
     if let Accept::Mesh(rules) = accept {

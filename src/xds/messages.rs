@@ -1,86 +1,87 @@
-//! The messages of the exchange, as far as they are used (`envoy.service.discovery.v3`).
+//! The delta xDS protocol messages (`envoy.service.discovery.v3`), with only the fields that
+//! Tribune uses.
 
 use bytes::Bytes;
 use prost::Message;
 use std::collections::{BTreeMap, HashMap};
 
-/// What Envoy asks for, and what it says to an answer.
+/// A subscription change, ACK or NACK from Envoy.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeltaDiscoveryRequest {
-    /// Who asks; in the first request of a stream.
+    /// Identifies the Envoy. Set in the first request of a stream.
     #[prost(message, optional, tag = "1")]
     pub node: Option<Node>,
     /// The type of the resources.
     #[prost(string, tag = "2")]
     pub type_url: String,
-    /// Names that it wants from now on.
+    /// Names to subscribe to.
     #[prost(string, repeated, tag = "3")]
     pub resource_names_subscribe: Vec<String>,
-    /// Names that it no longer wants.
+    /// Names to unsubscribe from.
     #[prost(string, repeated, tag = "4")]
     pub resource_names_unsubscribe: Vec<String>,
-    /// What it still has from another stream, with versions.
+    /// Versions of the resources that Envoy has from a previous stream.
     #[prost(map = "string, string", tag = "5")]
     pub initial_resource_versions: HashMap<String, String>,
-    /// The answer that this is about.
+    /// Nonce of the response that this request acknowledges or rejects.
     #[prost(string, tag = "6")]
     pub response_nonce: String,
-    /// Why it does not take the answer.
+    /// The reason for rejecting that response.
     #[prost(message, optional, tag = "7")]
     pub error_detail: Option<Status>,
 }
 
-/// An Envoy.
+/// The identity of an Envoy instance.
 #[derive(Clone, PartialEq, Message)]
 pub struct Node {
-    /// Id of the proxy's registration.
+    /// Service ID of the proxy's registration.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// What its configuration says besides.
+    /// Metadata from its bootstrap configuration.
     #[prost(message, optional, tag = "3")]
     pub metadata: Option<Struct>,
     /// `envoy`.
     #[prost(string, tag = "6")]
     pub user_agent_name: String,
-    /// Its version.
+    /// Envoy's version.
     #[prost(message, optional, tag = "8")]
     pub user_agent_build_version: Option<BuildVersion>,
 }
 
-/// A JSON object, of which texts are read alone.
+/// A `google.protobuf.Struct` of which only string values are decoded.
 #[derive(Clone, PartialEq, Message)]
 pub struct Struct {
-    /// Its fields.
+    /// Fields by name.
     #[prost(btree_map = "string, message", tag = "1")]
     pub fields: BTreeMap<String, Text>,
 }
 
-/// A JSON value that is a text.
+/// A `google.protobuf.Value` that holds a string.
 #[derive(Clone, PartialEq, Message)]
 pub struct Text {
-    /// The text.
+    /// The string value.
     #[prost(string, tag = "3")]
     pub text: String,
 }
 
-/// The version of a program.
+/// A build version.
 #[derive(Clone, PartialEq, Message)]
 pub struct BuildVersion {
-    /// Its numbers.
+    /// Semantic version of the build.
     #[prost(message, optional, tag = "1")]
     pub version: Option<SemanticVersion>,
 }
 
-/// Numbers of a version.
+/// A semantic version.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct SemanticVersion {
-    /// The first.
+    /// Major version.
     #[prost(uint32, tag = "1")]
     pub major: u32,
-    /// The second.
+    /// Minor version.
     #[prost(uint32, tag = "2")]
     pub minor: u32,
-    /// The third.
+    /// Patch version.
     #[prost(uint32, tag = "3")]
     pub patch: u32,
 }
@@ -88,27 +89,27 @@ pub struct SemanticVersion {
 /// An error (`google.rpc.Status`).
 #[derive(Clone, PartialEq, Message)]
 pub struct Status {
-    /// Code of gRPC.
+    /// gRPC status code.
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// For people.
+    /// Human-readable message.
     #[prost(string, tag = "2")]
     pub message: String,
 }
 
-/// What Envoy is told.
+/// An update sent to Envoy.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeltaDiscoveryResponse {
-    /// New resources, and new versions of others.
+    /// Added and changed resources.
     #[prost(message, repeated, tag = "2")]
     pub resources: Vec<Resource>,
-    /// Their type.
+    /// Type of the resources.
     #[prost(string, tag = "4")]
     pub type_url: String,
-    /// Name of this answer.
+    /// Identifies this response in the ACK or NACK.
     #[prost(string, tag = "5")]
     pub nonce: String,
-    /// Resources that are no more.
+    /// Names of removed resources.
     #[prost(string, repeated, tag = "6")]
     pub removed_resources: Vec<String>,
 }
@@ -116,24 +117,24 @@ pub struct DeltaDiscoveryResponse {
 /// A resource with its version.
 #[derive(Clone, PartialEq, Message)]
 pub struct Resource {
-    /// The version.
+    /// Version of the resource.
     #[prost(string, tag = "1")]
     pub version: String,
-    /// The resource.
+    /// Encoded resource.
     #[prost(message, optional, tag = "2")]
     pub resource: Option<Any>,
-    /// Its name.
+    /// Name of the resource.
     #[prost(string, tag = "3")]
     pub name: String,
 }
 
-/// Any message.
+/// A `google.protobuf.Any`.
 #[derive(Clone, PartialEq, Message)]
 pub struct Any {
-    /// Its type.
+    /// Type URL of the message.
     #[prost(string, tag = "1")]
     pub type_url: String,
-    /// The message.
+    /// Encoded message.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }

@@ -1,55 +1,57 @@
-//! Names of resources, as the metrics of Envoy and the tags that are cut out of them (`spec/mesh.md` 13.2, 19.5) know them.
+//! Names of xDS resources. Envoy's metric names and the tags extracted from them depend on these
+//! formats (`spec/mesh.md` 13.2, 19.5).
 
 use crate::routes::Clusters;
 use std::hash::{DefaultHasher, Hasher};
 use std::net::SocketAddr;
 use tribune_mesh::proxy_state::{Bind, Cluster, Listener};
 
-/// The secret with the certificate of the proxy.
+/// The secret with the proxy's leaf certificate.
 pub const LEAF: &str = "leaf";
 
-/// The secret with the roots that are trusted.
+/// The secret with the trusted roots.
 pub const ROOTS: &str = "roots";
 
-/// The listener for connections that the system redirected.
+/// The transparent proxy's outbound listener.
 pub const OUTBOUND: &str = "outbound_listener";
 
-/// The cluster for connections that go where they were meant for.
+/// The passthrough cluster, which forwards connections to their original destination.
 pub const ELSEWHERE: &str = "original-destination";
 
-/// A hash that is the same in all processes of a version.
+/// Returns a hash that is the same in all processes of the same version.
 pub fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);
     hasher.finish()
 }
 
-/// Name of a cluster: the server name of what it leads to. The same service may be reached by way of others and with other settings;
-/// what is not `key` itself has a hash before it.
+/// Returns the Envoy name of a cluster, which is its target's SNI. The same service may also be
+/// reached through another upstream with other settings, so a hash of `key` is prepended unless
+/// `key` names the service itself.
 pub fn cluster(key: &str, cluster: &Cluster) -> String {
     let Some(peer) = cluster.targets.first().and_then(|target| target.peer.as_ref()) else {
         return key.replace("exposed:", "exposed_cluster_");
     };
     let sni = &peer.sni;
     let service = key.split_once('/').map_or(key, |(service, _)| service);
-    // the server name tells a service of another cluster from all others
+    // The SNI of an imported service is already unique.
     let service = service.split_once("?peer=").map_or(service, |(service, _)| service);
-    // `db.default.dc1.…`, and `v2.db.default.dc1.…` for a part of it
+    // The SNI is `db.default.dc1.…`, or `v2.db.default.dc1.…` for a subset.
     let is_own = sni.split('.').take(2).any(|label| label == service);
     if is_own { sni.clone() } else { format!("{:08x}~{sni}", hash(key.as_bytes()) as u32) }
 }
 
-/// Name of the cluster that routes call `key`.
+/// Returns the Envoy name of the cluster that routes refer to as `key`.
 pub fn called<'a>(key: &str, clusters: &Clusters<'a>) -> String {
     clusters(key).map_or_else(|| key.to_owned(), |found| cluster(key, found))
 }
 
-/// Name of a cluster for one of several that stand in for each other.
+/// Returns the name of one failover target within an aggregate cluster.
 pub fn member(cluster: &str, place: usize) -> String {
     format!("failover-target~{place}~{cluster}")
 }
 
-/// Name of a listener: what it is for, and where it is.
+/// Returns the Envoy name of a listener, which includes its address.
 pub fn listener(listener: &Listener) -> String {
     let name = listener.name.replace("exposed:", "exposed_path_");
     match &listener.bind {
@@ -59,12 +61,12 @@ pub fn listener(listener: &Listener) -> String {
     }
 }
 
-/// Name of a listener at an address.
+/// Appends an address to a listener name.
 pub fn listener_at(name: &str, address: SocketAddr) -> String {
     format!("{name}:{}:{}", address.ip(), address.port())
 }
 
-/// Prefix of the metrics about an upstream: `upstream.db.default.default.dc1`.
+/// Returns the `stat_prefix` of an upstream, such as `upstream.db.default.default.dc1`.
 pub fn prefix(listener: &Listener, datacenter: &str) -> String {
     let service = listener.name.trim_end_matches("/virtual");
     let (service, rest) = service.split_once('?').unwrap_or((service, ""));

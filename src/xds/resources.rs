@@ -1,4 +1,4 @@
-//! The resources that a state comes to, encoded and with their versions.
+//! Translates a proxy state into encoded, versioned xDS resources.
 
 use crate::additions::{Changed, Side};
 use crate::budget::{Budget, ENDPOINT_BYTES, MAX_ENCODED_BYTES};
@@ -12,26 +12,26 @@ use tribune_mesh::entries::MeshDefaults;
 use tribune_mesh::proxy_state::{Accept, Balance, Cluster, Identity, Listener, Outbound, ProxyState};
 use tribune_types::service::ConnectProxyConfig;
 
-/// The kinds of resources, in the order in which changes are told: what something leads to comes before it.
+/// The xDS resource types in update order: a resource is sent before those that refer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// Certificates.
+    /// Secrets (SDS).
     Secret,
-    /// Where connections go.
+    /// Clusters (CDS).
     Cluster,
-    /// Instances.
+    /// Cluster load assignments (EDS).
     Endpoints,
-    /// Where it listens.
+    /// Listeners (LDS).
     Listener,
-    /// Where requests go.
+    /// Route configurations (RDS).
     Routes,
 }
 
 impl Kind {
-    /// All of them, in their order.
+    /// All types in update order.
     pub const ALL: [Kind; 5] = [Kind::Secret, Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes];
 
-    /// Name of its messages.
+    /// Returns the protobuf message name of the type.
     pub fn message(self) -> &'static str {
         match self {
             Kind::Secret => "envoy.extensions.transport_sockets.tls.v3.Secret",
@@ -42,31 +42,31 @@ impl Kind {
         }
     }
 
-    /// The kind that a request names by its type.
+    /// Returns the type for a request's type URL.
     pub fn of_url(url: &str) -> Option<Kind> {
         let name = url.strip_prefix(encode::TYPE_PREFIX)?;
         Kind::ALL.into_iter().find(|kind| kind.message() == name)
     }
 }
 
-/// Something that Envoy is told.
+/// An encoded xDS resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
-    /// The same for the same content.
+    /// Hash of the content.
     pub version: String,
-    /// The message.
+    /// Protobuf encoding.
     pub body: Bytes,
 }
 
-/// All resources of a kind, by their names.
+/// The resources of one type by name.
 pub type Named = BTreeMap<String, Resource>;
 
-/// All that one Envoy is told.
+/// All resources for one Envoy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resources([Named; Kind::ALL.len()]);
 
 impl Resources {
-    /// Those of a kind.
+    /// Returns the resources of one type.
     pub fn of(&self, kind: Kind) -> &Named {
         &self.0[kind as usize]
     }
@@ -81,10 +81,11 @@ impl Resources {
 /// The cluster of the proxy's own service, which inbound traffic needs.
 const LOCAL_APP: &str = "local_app";
 
-/// Some resources.
+/// A group of resources that is cached as a unit.
 type Part = Vec<(Kind, String, Resource)>;
 
-/// Translates one state after the other. What did not change since the last is not encoded again.
+/// Translates the successive states of one proxy. Parts that are unchanged since the last state are
+/// not encoded again.
 pub struct Translator {
     datacenter: String,
     kind: String,
@@ -98,12 +99,13 @@ pub struct Translator {
     rejected: usize,
 }
 
-/// All that listeners and their routes are made of besides the settings: instances come and go far more often than any of it changes.
+/// The inputs of listeners and routes, other than the settings. They change far less often than
+/// endpoints do.
 #[derive(PartialEq)]
 struct Entrances {
     listeners: Vec<Arc<Listener>>,
     outbound: Option<Outbound>,
-    /// Names and balance of the clusters, by the names that routes give.
+    /// The key, Envoy name and load balancing policy of each cluster.
     clusters: Vec<(String, String, Balance)>,
 }
 
@@ -127,15 +129,16 @@ fn encoded(kind: Kind, named: impl IntoIterator<Item = (String, Value)>, part: &
                 let version = format!("{:016x}", hash(&body));
                 part.push((kind, name, Resource { version, body: body.into() }));
             }
-            // the rest is good without it, and what is not known refuses
+            // The other resources still work, and traffic that needs this one is rejected.
             Err(error) => {
-                tracing::error!(target: "agent.envoy", ?kind, name, %error, "Envoy is not told of a resource")
+                tracing::error!(target: "agent.envoy", ?kind, name, %error, "failed to encode xDS resource, omitting it")
             }
         }
     }
 }
 
-/// The same for what extensions may change; they may want clusters besides.
+/// Applies extensions to resources and encodes them, along with any clusters that the extensions
+/// add.
 fn extended(
     state: &ProxyState,
     kind: Kind,
@@ -163,7 +166,7 @@ fn charged(resource: &Changed<'_>, value: Option<Value>, budget: &Budget, previo
         let mut built = Part::new();
         extended(resource.state, resource.kind, resource.side, [named(value)], &mut built);
         if resource.side == Side::Inbound || budget.charge(size(&built)) {
-            // the stream still holds the previous resources, so unchanged ones share their memory
+            // The stream still holds the previous resources, so unchanged ones share their memory.
             for (kind, name, new) in built {
                 let old = previous.of(kind).get(&name).filter(|old| **old == new).cloned();
                 part.push((kind, name, old.unwrap_or(new)));
@@ -189,7 +192,8 @@ fn cluster_part(state: &ProxyState, key: &str, cluster: &Cluster) -> Part {
     let clusters = clusters.into_iter().map(|cluster| (Kind::Cluster, cluster));
     for (kind, resource) in clusters.chain(endpoints.into_iter().map(|endpoints| (Kind::Endpoints, endpoints))) {
         extended(state, kind, side, [resource], &mut part);
-        // each failover target is a cluster with its own copy of the settings; the caller rejects this part
+        // Each failover target is a cluster with its own copy of the settings. The caller rejects
+        // this part.
         if size(&part) > MAX_ENCODED_BYTES + endpoint_allowance(cluster) {
             break;
         }
@@ -203,7 +207,7 @@ fn endpoint_allowance(cluster: &Cluster) -> usize {
 }
 
 impl Translator {
-    /// For proxies of this datacenter.
+    /// Creates a translator for a proxy in this datacenter.
     pub fn new(datacenter: &str) -> Translator {
         Translator {
             datacenter: datacenter.to_owned(),
@@ -217,7 +221,7 @@ impl Translator {
         }
     }
 
-    /// The resources of a state.
+    /// Returns the resources for a state.
     pub fn translate(&mut self, state: &ProxyState) -> Resources {
         let mut resources = Resources::default();
         let known = self.identity.as_ref().map(|(identity, _)| Arc::as_ptr(identity));
@@ -255,10 +259,10 @@ impl Translator {
         self.rejected
     }
 
-    /// Encodes the clusters that changed. Returns how many are over budget and left out.
+    /// Encodes the clusters that changed. Returns how many are over budget and omitted.
     fn update_clusters(&mut self, state: &ProxyState, is_same: bool) -> usize {
         let (mut previous, budget) = (std::mem::take(&mut self.clusters), Budget::default());
-        // clusters that are in use come first, so that new ones cannot displace them
+        // Clusters that are in use come first, so that new ones cannot displace them.
         let mut clusters: Vec<_> = state.clusters.iter().collect();
         clusters.sort_by_key(|(key, _)| !previous.contains_key(*key));
         for (key, cluster) in clusters {
@@ -275,7 +279,8 @@ impl Translator {
         budget.rejected()
     }
 
-    /// Listeners with their routes, and what only they lead to. Also returns how many are over budget.
+    /// Encodes the listeners, their routes, and the clusters and secrets that only they use. Also
+    /// returns how many are over budget.
     fn entrances(&self, state: &ProxyState, previous: &Resources) -> (Part, usize) {
         let budget = Budget::default();
         let find = |key: &str| state.clusters.get(key).map(|cluster| &**cluster);
@@ -301,7 +306,7 @@ impl Translator {
                 &mut part,
             );
         });
-        // smaller route tables come first, so that large ones cannot displace them
+        // Smaller route tables come first, so that large ones cannot displace them.
         let mut routed: Vec<_> = state.listeners.iter().filter(|listener| listener.protocol.has_requests()).collect();
         routed.sort_by_key(|listener| listener.routes.len());
         for listener in routed {

@@ -1,4 +1,5 @@
-//! Routes of requests (`spec/mesh.md` 13.4, 19.3). They travel apart from their listeners, whose connections go on when a route changes.
+//! Builds Envoy route configurations (`spec/mesh.md` 13.4, 19.3). They are served over RDS, so a
+//! route change does not drain the listener's connections.
 
 use crate::budget::{MAX_COPIED_BYTES, heap_bytes, log_too_large};
 use crate::clusters::seconds;
@@ -7,12 +8,14 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tribune_mesh::proxy_state::*;
 
-/// The routes of a listener, as a configuration with this name. `filters` is what some filters do otherwise here.
+/// Builds the named route configuration of a listener. `filters` is the per-route filter
+/// configuration.
 pub fn configuration(name: &str, listener: &Listener, clusters: &Clusters<'_>, filters: &Value) -> Value {
-    // a host has the routes that name it, in their order; what fits best is found by Envoy
+    // Each virtual host gets the routes that name it, in order. Envoy selects the best-matching
+    // host.
     let mut hosts: Vec<(&str, Vec<Value>)> = Vec::new();
     let mut bytes = 0;
-    // one that cannot be read is left out, and does not keep Envoy from the others
+    // Skip routes with an invalid regular expression, or Envoy would reject all of them.
     for route in listener.routes.iter().filter(|route| route.matches.is_readable()) {
         let value = self::route(route, clusters);
         let named: Vec<&str> =
@@ -32,7 +35,7 @@ pub fn configuration(name: &str, listener: &Listener, clusters: &Clusters<'_>, f
     let host = |(host, routes): (&str, Vec<Value>)| {
         let name = if host == "*" { name } else { host };
         let mut host = json!({ "name": name, "domains": [host], "routes": [], "typed_per_filter_config": filters });
-        // assigned because `json!` would copy them
+        // Assigned because `json!` would copy them.
         host["routes"] = routes.into();
         host
     };
@@ -42,10 +45,11 @@ pub fn configuration(name: &str, listener: &Listener, clusters: &Clusters<'_>, f
     value
 }
 
-/// The clusters of a state by the names that routes give.
+/// Looks up a cluster by the name that routes refer to.
 pub type Clusters<'a> = dyn Fn(&str) -> Option<&'a Cluster> + 'a;
 
-/// Adds headers that are there to an object of Envoy's, beginning with `kind`.
+/// Adds header modifications to an Envoy message. `kind` is the field prefix, `request` or
+/// `response`.
 fn change(into: &mut Map<String, Value>, kind: &str, changes: &HeaderChanges) {
     let option = |action: &'static str| move |(key, value): &(String, String)| json!({ "header": { "key": key, "value": value }, "append_action": action });
     let set = changes.set.iter().map(option("OVERWRITE_IF_EXISTS_OR_ADD"));
@@ -94,7 +98,7 @@ fn matched(matches: &RequestMatch) -> Value {
 
 fn led_to(route: &Route, clusters: &Clusters<'_>) -> Map<String, Value> {
     let name = |key: &str| names::called(key, clusters);
-    // nothing said is no limit here, and 15 seconds there
+    // Always set the timeouts: unset means no limit in the model, but 15 seconds in Envoy.
     let time = |time: Option<Duration>| Value::from(seconds(time.unwrap_or_default()));
     let mut action = Map::new();
     match route.splits.as_slice() {
@@ -137,7 +141,7 @@ fn led_to(route: &Route, clusters: &Clusters<'_>) -> Map<String, Value> {
     action
 }
 
-/// Names of reasons to try again.
+/// Envoy's names for the retry conditions.
 const REASONS: [(RetryOn, &str); 11] = [
     (RetryOn::ServerError, "5xx"),
     (RetryOn::GatewayError, "gateway-error"),
@@ -169,7 +173,7 @@ fn hash(on: &HashOn) -> Value {
         HashPart::SourceAddress => ("connection_properties", json!({ "source_ip": true })),
         HashPart::Cookie(name, None) => ("cookie", json!({ "name": name })),
         HashPart::Cookie(name, Some(new)) => {
-            // no time to live is a cookie that Envoy only reads; none at all one of the session
+            // Without a TTL, Envoy only reads the cookie. A zero TTL generates a session cookie.
             ("cookie", json!({ "name": name, "ttl": seconds(new.ttl.unwrap_or_default()), "path": new.path }))
         }
     };

@@ -1,8 +1,9 @@
-//! Intentions as role-based access control (`spec/mesh.md` 13.3, 19.4).
+//! Translates intentions into Envoy RBAC policies (`spec/mesh.md` 13.3, 19.4).
 //!
-//! Rules are an ordered list of which the first that is about a caller decides; Envoy has a set of policies, one of which must allow. So
-//! each policy names the callers and requests that are left for it by those before it. What no policy allows is refused, whoever asks:
-//! agents and gateways have certificates of the same roots as services, and no intentions.
+//! The rules are an ordered list in which the first match decides, but Envoy has an unordered set
+//! of policies, any of which may allow. Each policy therefore excludes the callers and requests
+//! that earlier rules match. Anything that no policy allows is denied. That includes agents and
+//! gateways, which have certificates from the same CA but no intentions.
 
 use crate::{matching, tokens};
 use serde_json::{Map, Value, json};
@@ -10,21 +11,22 @@ use tribune_mesh::proxy_state::*;
 use tribune_types::name::is_same;
 use tribune_types::spiffe::service_segment;
 
-/// Whether any rule is about some requests alone.
+/// Returns whether any rule depends on the request.
 pub fn look_at_requests(rules: &Rules) -> bool {
     rules.rules.iter().any(|rule| !matches!(rule.verdict, Verdict::Always(_)))
 }
 
-/// Name of the policy for callers that no rule is about.
+/// Name of the policy for callers that match no rule.
 const OTHERS: &str = "default policy";
 
-/// Any text between two slashes.
+/// A pattern for one path segment.
 const ANY: &str = "[^/]+";
 
-/// No certificate has this identity.
+/// A pattern that no SPIFFE ID matches.
 const NOBODY: &str = "^nobody$";
 
-/// The identities of some services of the mesh; none for all. A certificate for `WEB` is had by who may write `web`.
+/// Returns the SPIFFE ID pattern for a source, or for all services if it is `None`. It ignores
+/// case, because a token that may write `web` can get a certificate for `WEB`.
 fn pattern(source: Option<&Source>) -> String {
     let trust_domain = source.map_or_else(|| ANY.to_owned(), |source| regex::escape(&source.trust_domain));
     let service = source.and_then(|source| source.service.as_deref());
@@ -36,13 +38,13 @@ fn principal(source: Option<&Source>) -> Value {
     json!({ "authenticated": { "principal_name": { "safe_regex": matching::regex(&pattern(source)) } } })
 }
 
-/// Whether all callers of the other source are of this one too.
+/// Returns whether `one` matches every caller that `other` matches.
 fn covers(one: &Source, other: &Source) -> bool {
     let is_it = |service: &String| other.service.as_ref().is_some_and(|other| is_same(service, other));
     one.trust_domain.eq_ignore_ascii_case(&other.trust_domain) && one.service.as_ref().is_none_or(is_it)
 }
 
-/// What some callers may who are of none of the sources before.
+/// Builds the policy for the callers of a source that match none of the earlier sources.
 fn policy(source: Option<&Source>, before: &[&Source], permissions: Vec<Value>) -> Value {
     let others = before.iter().filter(|other| source.is_none_or(|source| covers(source, other)));
     let others = others.map(|other| json!({ "not_id": principal(Some(other)) }));
@@ -51,21 +53,22 @@ fn policy(source: Option<&Source>, before: &[&Source], permissions: Vec<Value>) 
     json!({ "permissions": permissions, "principals": [who] })
 }
 
-/// Those who may connect, as demands on their certificates: more may than the rules allow, but nobody whom they do not. The rules are asked with the
-/// first byte of a caller, and a service that speaks first would else greet everybody.
+/// Returns SAN matchers for the callers that may complete the TLS handshake. They admit a superset
+/// of the callers that the rules allow. They are needed because Envoy evaluates network RBAC only
+/// on the client's first byte, so a server-first protocol would send its greeting to any caller.
 pub fn callers(rules: &Rules) -> Vec<Value> {
     let is_welcome = |rule: &&Rule| rule.verdict == Verdict::Always(Action::Allow);
     let named = rules.rules.iter().filter(is_welcome).map(|rule| pattern(Some(&rule.source)));
     let patterns: Vec<String> = match rules.default {
         Action::Allow => vec![pattern(None)],
-        // a list without anybody would let in everybody
+        // An empty list would accept every certificate.
         Action::Deny => named.chain([NOBODY.to_owned()]).collect(),
     };
     let demand = |pattern: &String| json!({ "san_type": "URI", "matcher": { "safe_regex": matching::regex(pattern) } });
     patterns.iter().map(demand).collect()
 }
 
-/// The rules for connections in which there are no requests to look at.
+/// Builds the RBAC rules for non-HTTP connections.
 pub fn of_connections(rules: &Rules) -> Value {
     control(
         rules,
@@ -77,7 +80,8 @@ pub fn of_connections(rules: &Rules) -> Value {
     )
 }
 
-/// Whether Envoy can read what a verdict says of requests. It would refuse all rules for one that it cannot, and go on with those before.
+/// Returns whether all regular expressions of a verdict are valid. One invalid expression would
+/// make Envoy reject the whole update and keep its old rules.
 fn is_readable(verdict: &Verdict) -> bool {
     match verdict {
         Verdict::Always(_) => true,
@@ -86,7 +90,8 @@ fn is_readable(verdict: &Verdict) -> bool {
     }
 }
 
-/// The rules for requests. One that cannot be read refuses all of its callers, as the built-in proxy has it.
+/// Builds the RBAC rules for HTTP requests. As in the built-in proxy, an invalid rule denies all of
+/// its callers.
 pub fn of_requests(rules: &Rules) -> Value {
     control(
         rules,
@@ -98,7 +103,8 @@ pub fn of_requests(rules: &Rules) -> Value {
     )
 }
 
-/// Policies for all that is allowed. `always` tells whether a verdict is the same for everything, else `some` has what it allows.
+/// Builds the allow policies. `always` returns a verdict's action if it is unconditional; otherwise
+/// `some` returns the permissions that it allows.
 fn control(
     rules: &Rules,
     always: impl Fn(&Verdict) -> Option<Action>,
@@ -138,12 +144,13 @@ fn not(rule: Value) -> Value {
     json!({ "not_rule": rule })
 }
 
-/// The requests that a permission is about.
+/// Builds the matcher for the requests that a permission applies to.
 fn requests(permission: &Permission) -> Value {
     all(matching::path(permission).into_iter().chain(matching::permitted(permission)).collect())
 }
 
-/// The requests that a verdict allows: those that a permission allows and none before it refuses, and the rest if that is allowed.
+/// Returns matchers for the requests that a verdict allows: those that match an allow and no
+/// earlier deny, and all others if the fallback allows them.
 fn permissions(verdict: &Verdict, default: Action) -> Vec<Value> {
     let none = Vec::new();
     let (given, needed, rest): (Vec<_>, _, _) = match verdict {
@@ -163,7 +170,7 @@ fn permissions(verdict: &Verdict, default: Action) -> Vec<Value> {
             let parts = std::iter::once(about.clone()).chain(say.clone()).chain(refused.iter().cloned());
             allowed.push(all(parts.collect()));
         }
-        // who needs a token and shows none is refused, even if something later would allow the request
+        // A request without a required token is denied, even if a later permission would allow it.
         let refuses = match (permission.action, say, shown) {
             (Action::Deny, None, _) => Some(about),
             (Action::Deny, Some(say), Some(shown)) => {

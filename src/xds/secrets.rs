@@ -1,4 +1,5 @@
-//! Certificates. They travel as resources of their own, so that a new certificate neither closes a listener nor drains a cluster.
+//! Builds TLS contexts and secrets. Certificates are served over SDS, so a rotation neither closes
+//! a listener nor drains a cluster.
 
 use crate::names::{LEAF, ROOTS};
 use serde_json::{Value, json};
@@ -7,7 +8,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 use tribune_mesh::proxy_state::*;
 
-/// "Ask on this very stream."
+/// Returns the config source that refers to the ADS stream.
 pub fn ads() -> Value {
     json!({ "ads": {}, "resource_api_version": "V3" })
 }
@@ -16,12 +17,13 @@ fn tls(certificates: &str) -> String {
     format!("type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.{certificates}")
 }
 
-/// Names of the secrets of a listener that stands for a service of its own, or of the proxy itself.
+/// Returns the names of the leaf and root secrets, for a listener with its own identity or for the
+/// proxy.
 fn names(listener: Option<&str>) -> [String; 2] {
     [LEAF, ROOTS].map(|name| listener.map_or_else(|| name.to_owned(), |listener| format!("{name}:{listener}")))
 }
 
-/// A PEM as Envoy takes it.
+/// Builds an Envoy `DataSource` for PEM data.
 fn pem(pem: &Pem) -> Value {
     match pem {
         Pem::Text(text) => json!({ "inline_string": text }),
@@ -37,9 +39,9 @@ fn own() -> Value {
     json!([{ "name": LEAF, "sds_config": ads() }])
 }
 
-/// TLS to an instance of the mesh, which must have one of its identities.
+/// Builds the upstream mTLS socket, which requires one of the peer's SPIFFE IDs.
 pub fn towards(peer: &Peer) -> Value {
-    // a list without anybody would be content with everybody
+    // An empty list would accept every certificate.
     let nobody = peer.ids.is_empty().then_some("nobody");
     let ids = peer.ids.iter().map(String::as_str).chain(nobody);
     let is_it = |id: &str| json!({ "san_type": "URI", "matcher": { "exact": id, "ignore_case": true } });
@@ -61,7 +63,8 @@ pub fn towards(peer: &Peer) -> Value {
     })
 }
 
-/// TLS to a program outside of the mesh, which has to show a certificate for this name or address from one of the authorities.
+/// Builds a TLS socket for a server outside the mesh, whose certificate must be for this name or IP
+/// address and from one of the CAs.
 pub fn outside(name: Option<&str>, authorities: Value) -> Value {
     let mut context = json!({
         "@type": tls("UpstreamTlsContext"),
@@ -79,7 +82,7 @@ pub fn outside(name: Option<&str>, authorities: Value) -> Value {
     json!({ "name": "tls", "typed_config": context })
 }
 
-/// TLS to a service that is registered outside of the mesh.
+/// Builds the TLS socket for a registered external service.
 pub fn outwards(tls: &ClientTls, endpoints: &[Endpoint]) -> Value {
     let host = endpoints.iter().find_map(|endpoint| match &endpoint.address {
         Address::Host(host, _) => Some(host.as_str()),
@@ -93,14 +96,15 @@ pub fn outwards(tls: &ClientTls, endpoints: &[Endpoint]) -> Value {
     socket
 }
 
-/// Files with the authorities that a machine believes: Debian and Ubuntu, RHEL and its descendants, SUSE.
+/// System CA bundles of Debian and Ubuntu, RHEL and its derivatives, and SUSE.
 const AUTHORITIES: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/ca-bundle.pem",
 ];
 
-/// The authorities that this machine believes, which is the one of the Envoy as a rule. `SSL_CERT_FILE` names others, as for the agent itself.
+/// Returns this host's system CA bundle, since Envoy usually runs on the same host. As for the
+/// agent itself, `SSL_CERT_FILE` overrides it.
 pub fn authorities() -> Value {
     static FILE: LazyLock<String> = LazyLock::new(|| {
         let named = std::env::var("SSL_CERT_FILE").ok().filter(|path| !path.is_empty());
@@ -110,7 +114,7 @@ pub fn authorities() -> Value {
     json!({ "filename": *FILE })
 }
 
-/// Versions and suites of TLS, by their names in entries; what is empty is for Envoy to choose.
+/// Builds `TlsParameters` from the names in config entries. Empty values leave the choice to Envoy.
 pub fn parameters(oldest: &str, newest: &str, suites: &[String]) -> Value {
     let mut parameters = json!({});
     for (field, version) in [("tls_minimum_protocol_version", oldest), ("tls_maximum_protocol_version", newest)] {
@@ -124,7 +128,7 @@ pub fn parameters(oldest: &str, newest: &str, suites: &[String]) -> Value {
     parameters
 }
 
-/// TLS for callers from outside of the mesh, who are asked for no certificate.
+/// Builds the downstream TLS socket for clients outside the mesh, which need no certificate.
 pub fn plain(tls: &ServerTls, protocols: &[&str]) -> Value {
     let parameters = parameters(&tls.oldest, &tls.newest, &tls.ciphers);
     let (mut fetched, mut given) = (Vec::new(), Vec::new());
@@ -143,7 +147,7 @@ pub fn plain(tls: &ServerTls, protocols: &[&str]) -> Value {
         }
     }
     let mut common = json!({ "tls_params": parameters, "alpn_protocols": protocols });
-    // one or the other
+    // Envoy accepts either inline or SDS certificates, not both.
     let key = if fetched.is_empty() { "tls_certificates" } else { "tls_certificate_sds_secret_configs" };
     common[key] = if fetched.is_empty() { given.into() } else { fetched.into() };
     json!({ "name": "tls", "typed_config": {
@@ -151,8 +155,9 @@ pub fn plain(tls: &ServerTls, protocols: &[&str]) -> Value {
     } })
 }
 
-/// TLS for callers of the mesh; `protocols` are those that the listener speaks inside of it. `listener` is its name when it stands for a
-/// service of its own. With `callers` one of them must be true of the caller's certificate.
+/// Builds the downstream mTLS socket. `protocols` are the ALPN identifiers, and `listener` is the
+/// listener's name if it has its own identity. If there are `callers`, the client certificate must
+/// match one of them.
 pub fn inwards(listener: Option<&str>, protocols: &[&str], callers: Vec<Value>) -> Value {
     let [leaf, roots] = names(listener);
     json!({
@@ -173,7 +178,7 @@ pub fn inwards(listener: Option<&str>, protocols: &[&str], callers: Vec<Value>) 
     })
 }
 
-/// The secrets of an identity by name: that of a listener, or of the proxy itself.
+/// Returns the named leaf and root secrets of an identity, for a listener or for the proxy.
 pub fn secrets(listener: Option<&str>, identity: &Identity) -> [(String, Value); 2] {
     let [leaf_name, roots_name] = names(listener);
     let leaf = json!({ "name": leaf_name, "tls_certificate": {
@@ -184,7 +189,8 @@ pub fn secrets(listener: Option<&str>, identity: &Identity) -> [(String, Value);
     [(leaf_name, leaf), (roots_name, trusted)]
 }
 
-/// Whose certificates are good. Where there are several trust domains each root vouches for its own alone.
+/// Builds the validation context. With several trust domains, each root is trusted only for its
+/// own.
 fn trust(identity: &Identity) -> Value {
     let text = |roots: &Vec<String>| {
         let roots: Vec<&str> = roots.iter().map(|pem| pem.trim_end()).collect();

@@ -1,4 +1,5 @@
-//! Tokens that requests show (`spec/mesh.md` 2.12). One filter checks those of all providers and notes what they say; rules look at the notes.
+//! JWT authentication in Envoy (`spec/mesh.md` 2.12). One `jwt_authn` filter verifies the tokens of
+//! all providers and stores their payloads in dynamic metadata, which the RBAC rules match on.
 
 use crate::clusters::{alone, seconds};
 use crate::secrets;
@@ -13,17 +14,17 @@ use tribune_mesh::entries::certificates::{KeyServer, RemoteKeys, TokenLocation};
 use tribune_mesh::entries::intentions::JwtRequirement;
 use tribune_mesh::proxy_state::{Rules, Verdict};
 
-/// The filter, and where it notes what tokens say.
+/// Name of the filter, which is also its metadata namespace.
 pub const FILTER: &str = "envoy.filters.http.jwt_authn";
 
-/// Time for an answer with keys unless a provider says another.
+/// Default timeout for fetching a JWKS.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 fn note(provider: &str) -> String {
     format!("jwt_payload_{provider}")
 }
 
-/// A demand on what was noted of a provider's token.
+/// Builds a matcher for a claim in the stored payload of a provider's token.
 fn noted(provider: &str, path: &[String], value: &Value) -> Value {
     let note = note(provider);
     let path: Vec<Value> = std::iter::once(&note).chain(path).map(|key| json!({ "key": key })).collect();
@@ -31,17 +32,19 @@ fn noted(provider: &str, path: &[String], value: &Value) -> Value {
 }
 
 fn any(rules: Vec<Value>) -> Value {
-    // no provider is no demand
+    // A requirement without providers is always met.
     if rules.is_empty() { json!({ "any": true }) } else { json!({ "or_rules": { "rules": rules } }) }
 }
 
-/// There is a good token of one of the providers. Whoever issues tokens says so in them.
+/// Builds a matcher for a valid token from one of the providers. It checks for the `iss` claim,
+/// which every issuer sets.
 pub fn are_shown(wanted: &JwtRequirement) -> Value {
     let issued = json!({ "string_match": { "safe_regex": { "regex": ".*" } } });
     any(wanted.providers.iter().map(|source| noted(&source.name, &["iss".to_owned()], &issued)).collect())
 }
 
-/// There is a good token of one of the providers that says all that is asked for: as a text, or in a list.
+/// Builds a matcher for a valid token from one of the providers that has all required claims, each
+/// as a string or in a list.
 pub fn say(wanted: &JwtRequirement) -> Value {
     let source = |source: &tribune_mesh::entries::intentions::JwtSource| {
         let is_there = are_shown(&JwtRequirement { providers: vec![source.clone()] });
@@ -55,7 +58,7 @@ pub fn say(wanted: &JwtRequirement) -> Value {
     any(wanted.providers.iter().map(source).collect())
 }
 
-/// The providers whose tokens rules ask for, by name.
+/// Returns the providers that the rules refer to, by name.
 pub fn providers(rules: &Rules) -> BTreeMap<&str, &Arc<JwtProvider>> {
     let tokens = rules.rules.iter().filter_map(|rule| match &rule.verdict {
         Verdict::Tokens(rules) => Some(&rules.providers),
@@ -64,7 +67,8 @@ pub fn providers(rules: &Rules) -> BTreeMap<&str, &Arc<JwtProvider>> {
     tokens.flatten().map(|provider| (provider.name.as_str(), provider)).collect()
 }
 
-/// The filter that checks tokens; none when nobody asks for any. Bad tokens and none are the affair of the rules.
+/// Builds the `jwt_authn` filter, or `None` if no rule needs a token. It lets missing and invalid
+/// tokens through; the RBAC rules deny them.
 pub fn filter(rules: &Rules) -> Option<Value> {
     let providers = providers(rules);
     if providers.is_empty() {
@@ -153,7 +157,7 @@ fn cluster_name(provider: &str) -> String {
     format!("jwks_cluster_{provider}")
 }
 
-/// The server of a provider's keys; none when the keys are not fetched.
+/// Builds the cluster for a provider's JWKS server, or `None` if the keys are local.
 pub fn cluster(provider: &JwtProvider) -> Option<(String, Value)> {
     let remote: &RemoteKeys = provider.json_web_key_set.as_ref()?.remote.as_ref()?;
     let KeyServer { is_tls, host, port } = remote.server()?;
@@ -166,7 +170,7 @@ pub fn cluster(provider: &JwtProvider) -> Option<(String, Value)> {
     if is_tls {
         let trusted = wanted.and_then(|cluster| cluster.tls_certificates.as_ref()?.trusted_ca.as_ref());
         let authorities = match trusted {
-            // nobody can be believed without an authority: those of the machine where none is named
+            // Verification needs a CA, so use the system bundle if none is configured.
             None => secrets::authorities(),
             Some(ca) if !ca.filename.is_empty() => json!({ "filename": ca.filename }),
             Some(ca) if !ca.environment_variable.is_empty() => {

@@ -1,4 +1,4 @@
-//! What users say about Envoy alone.
+//! Tests for access logs, escape hatches and the arguments of Envoy extensions.
 
 use super::{cluster, reaching};
 use crate::additions::place;
@@ -10,7 +10,7 @@ use tribune_mesh::entries::extensions::Arguments;
 use tribune_mesh::proxy_state::*;
 use tribune_types::service::ConnectProxyConfig;
 
-/// A proxy that reaches `db` and lets the mesh in, with these settings.
+/// Translates a proxy with these settings, an upstream `db` and a public listener.
 fn told(settings: Value) -> crate::Resources {
     let mut state = reaching(&["db"], Protocol::Http);
     state.clusters.insert("authz".into(), cluster("authz", true));
@@ -33,7 +33,7 @@ fn extension(name: &str, required: bool, arguments: Value) -> Value {
     json!({ "EnvoyExtensions": [{ "Name": name, "Required": required, "Arguments": arguments }] })
 }
 
-/// Whether a resource holds a text.
+/// Returns whether an encoded resource contains a string.
 fn holds(resources: &crate::Resources, kind: Kind, name: &str, text: &str) -> bool {
     let found = resources.of(kind).iter().find(|(key, _)| key.starts_with(name));
     let (_, resource) = found.unwrap_or_else(|| panic!("{name} is not among {:?}", resources.of(kind).keys()));
@@ -134,7 +134,8 @@ fn no_argument_of_an_extension_is_without_effect() {
             assert!(holds(&told, Kind::Listener, listener, text), "{name} {text}");
         }
     }
-    // numbers and switches are no text: what Envoy is told changes with them
+    // Numbers and booleans cannot be searched for, so check that they change the resource's
+    // version.
     let version = |name: &str, config: Value| {
         let mut all = json!({ "GrpcService": grpc });
         all.as_object_mut().expect("a map").extend(config.as_object().expect("a map").clone());
@@ -212,7 +213,7 @@ fn properties_are_overridden_where_they_fit() {
     let (db, authz) = ("db.default.dc1.internal.td", "authz.default.dc1.internal.td");
     assert_ne!(version(&plain, db), version(&good, db));
     assert_eq!(version(&plain, authz), version(&good, authz));
-    // what does not fit changes nothing, unless it must
+    // An invalid patch is skipped, unless the extension is required.
     let wrong = patch("/no_such_field", json!(1));
     assert_eq!(version(&told(wrong(false)), db), version(&plain, db));
     assert!(!told(wrong(true)).of(Kind::Cluster).contains_key(db));

@@ -1,4 +1,5 @@
-//! Conversations, a line for each message: `>` is what Envoy says, `<` what it is told.
+//! Tests for the delta xDS protocol, as transcripts with one message per line: `>` is a request
+//! from Envoy, and `<` a response.
 
 use super::{cluster, reaching};
 use crate::exchange::MOST_NAMES;
@@ -6,7 +7,7 @@ use crate::messages::{DeltaDiscoveryRequest, Status};
 use crate::{Exchange, Kind, Refusal, Translator};
 use tribune_mesh::proxy_state::Protocol;
 
-/// A conversation with an Envoy that knows nothing yet.
+/// A session with a new Envoy.
 struct Talk {
     exchange: Exchange,
     translator: Translator,
@@ -30,7 +31,7 @@ impl Talk {
         self.exchange.update(resources);
     }
 
-    /// All that is told now: the kind, the answer's number, what is new and what is gone.
+    /// Returns all pending responses, each as its type, nonce, and added and removed names.
     fn told(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         while let Some(response) = self.exchange.respond() {
@@ -44,7 +45,8 @@ impl Talk {
         lines
     }
 
-    /// `Cluster` asks for all, `Endpoints db` for some, `Cluster #1` acknowledges an answer, `Cluster #1 !why` refuses it.
+    /// Sends a request. `Cluster` subscribes to all, `Endpoints db` to some, `Cluster #1` ACKs a
+    /// response, and `Cluster #1 !reason` NACKs it.
     fn say(&mut self, line: &str) -> Result<(), Refusal> {
         let mut words = line.split(' ');
         let kind = kind(words.next().expect("a kind"));
@@ -73,7 +75,7 @@ impl Talk {
                     answers = self.told();
                 }
                 (_, told) => {
-                    assert!(!answers.is_empty(), "nothing comes, and not {told}");
+                    assert!(!answers.is_empty(), "expected {told}, got no response");
                     assert_eq!(answers.remove(0), told);
                 }
             }
@@ -104,7 +106,7 @@ fn what_something_leads_to_comes_before_it() {
          > Listener #4
          > Routes #5",
     );
-    // a second service: its listener waits for its endpoints
+    // The listener of a second service waits for its endpoints.
     talk.is(&reaching(&["db", "web"], Protocol::Http));
     talk.goes(
         "< Cluster 6 +web
@@ -118,7 +120,7 @@ fn what_something_leads_to_comes_before_it() {
          > Listener #8
          > Routes #9",
     );
-    // and it goes before them
+    // On removal, the listener goes before its cluster.
     talk.is(&reaching(&["db"], Protocol::Http));
     talk.goes(
         "< Listener a -web:9001
@@ -144,7 +146,7 @@ fn only_what_changed_is_told() {
     state.clusters.insert("db".into(), cluster("db", false));
     talk.is(&state);
     talk.goes("< Endpoints 3 +db");
-    // while an answer is open the next one waits, and brings the newest
+    // While a response is unacknowledged, changes are coalesced into the next one.
     state.clusters.insert("db".into(), cluster("db", true));
     talk.is(&state);
     state.clusters.insert("web".into(), cluster("web", false));
@@ -205,6 +207,6 @@ fn an_envoy_may_ask_for_so_many_names() {
         ..DeltaDiscoveryRequest::default()
     };
     talk.exchange.take(request).expect("taken");
-    talk.say("Endpoints db").expect("passed over");
+    talk.say("Endpoints db").expect("ignored");
     assert!(talk.told().is_empty());
 }

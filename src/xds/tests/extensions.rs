@@ -1,4 +1,5 @@
-//! Which proxies and listeners get an Envoy extension, and what happens when a required one fails.
+//! Tests for which proxies and listeners get an Envoy extension, and what happens when a required
+//! one fails.
 
 use super::{listener, reaching};
 use crate::{Kind, Resources, Translator};

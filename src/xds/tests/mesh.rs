@@ -1,4 +1,4 @@
-//! What the `mesh` entry says, in Envoy's words.
+//! Tests for applying the `mesh` entry to Envoy resources.
 
 use super::reaching;
 use crate::mesh::{bind, bounds, introduce, read_requests};
@@ -11,14 +11,15 @@ use tribune_mesh::proxy_state::{Protocol, ProxyState};
 pub fn told(mut entry: Value) -> ProxyState {
     entry["Kind"] = "mesh".into();
     let entry = ConfigEntry::read(entry).expect("an entry");
-    let mesh = Some(Arc::new(MeshDefaults::of(&entry).expect("one of the mesh").clone()));
+    let mesh = Some(Arc::new(MeshDefaults::of(&entry).expect("a mesh entry").clone()));
     ProxyState { mesh, ..reaching(&["db"], Protocol::Http) }
 }
 
 #[test]
 fn requests_are_read_with_care_where_rules_are_about_them() {
     let unescape = "UNESCAPE_AND_FORWARD";
-    // What the entry says, whether rules are about requests, what Envoy is told.
+    // Each case has the entry's settings, whether there are L7 rules, and the expected Envoy
+    // settings.
     let cases = [
         (json!({}), false, json!({ "normalize_path": true })),
         (

@@ -1,4 +1,4 @@
-//! JSON and the bytes that it comes to.
+//! Tests for the JSON to protobuf encoder.
 
 use crate::encode::encode;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ fn messages_are_those_of_the_wire_format() {
             json!({ "a": [null, false] }),
             &[0x0a, 15, 0x0a, 1, b'a', 0x12, 10, 0x32, 8, 0x0a, 2, 8, 0, 0x0a, 2, 0x20, 0],
         ),
-        // an enumeration by name, and bytes in base64
+        // An enum by name, and bytes in base64.
         ("envoy.config.core.v3.SocketAddress", json!({ "protocol": "UDP" }), &[8, 1]),
         ("envoy.config.core.v3.DataSource", json!({ "inline_bytes": "AQI=" }), &[0x12, 2, 1, 2]),
     ];
@@ -56,7 +56,7 @@ fn what_is_wrong_is_named_with_the_way_to_it() {
         ("google.protobuf.Duration", json!("5m"), "expected a duration like \"1.5s\", got \"5m\""),
         ("google.protobuf.Any", json!({}), "\"@type\" is missing"),
         ("google.protobuf.Any", json!({ "@type": "x/other.Thing" }), "unknown type \"other.Thing\""),
-        ("google.protobuf.Struct", deep, "too many levels"),
+        ("google.protobuf.Struct", deep, "message is nested too deeply"),
     ];
     for (name, value, text) in cases {
         assert_eq!(encode(name, &value).map_err(|error| error.to_string()), Err(text.to_owned()));

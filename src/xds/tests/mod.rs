@@ -1,4 +1,4 @@
-//! States of proxies, and what Envoy is told of them.
+//! Helpers that build proxy states for the xDS tests.
 
 mod additions;
 mod exchange;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tribune_mesh::proxy_state::*;
 
-/// Some cluster of the mesh with one instance.
+/// Builds a mesh cluster with one instance.
 fn cluster(service: &str, healthy: bool) -> Arc<Cluster> {
     let peer = Peer {
         sni: format!("{service}.default.dc1.internal.td"),
@@ -50,7 +50,7 @@ fn listener(name: &str, port: u16, cluster: &str, protocol: Protocol) -> Arc<Lis
     })
 }
 
-/// A proxy that reaches these services at the ports from 9000 on.
+/// Builds a proxy with these upstreams on ports from 9000 upward.
 fn reaching(services: &[&str], protocol: Protocol) -> ProxyState {
     let ports = (9000..).zip(services);
     ProxyState {

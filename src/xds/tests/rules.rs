@@ -1,4 +1,4 @@
-//! Intentions as policies: each caller and request is decided as the ordered rules decide it.
+//! Checks that the RBAC policies decide every caller and request as the ordered rules do.
 
 use crate::rules::{callers, of_connections, of_requests};
 use regex::Regex as Pattern;
@@ -16,16 +16,17 @@ fn on_path(action: Action, prefix: &str) -> Permission {
     Permission { action, matches }
 }
 
-/// Whether all of a text is what an expression of Envoy describes. Here `\C` is written otherwise.
+/// Returns whether an Envoy regular expression matches a whole string. `\C` is translated for the
+/// `regex` crate.
 fn fits(pattern: &Value, text: &str) -> bool {
     let pattern = pattern["regex"].as_str().expect("a pattern").replace(r"\C", "(?s:.)");
     Pattern::new(&format!("^(?:{pattern})$")).expect("a pattern").is_match(text)
 }
 
-/// The same for a demand on a header, whose values Envoy puts into one text.
+/// Evaluates a header matcher on the header's comma-joined values.
 fn has(header: &Value, value: &str) -> bool {
     let (kind, text) = match &header["string_match"] {
-        Value::Object(demand) => demand.iter().find(|(kind, _)| *kind != "ignore_case").expect("a demand"),
+        Value::Object(demand) => demand.iter().find(|(kind, _)| *kind != "ignore_case").expect("a matcher"),
         _ => return !header["invert_match"].as_bool().unwrap_or_default(),
     };
     let plain = || text.as_str().expect("a text");
@@ -40,7 +41,7 @@ fn has(header: &Value, value: &str) -> bool {
     found != header["invert_match"].as_bool().unwrap_or_default()
 }
 
-/// What Envoy makes of a principal or a permission, as far as rules use them.
+/// Evaluates a principal or permission as Envoy does, for the forms that the rules use.
 fn holds(rule: &Value, caller: &str, path: &str) -> bool {
     let (kind, value) = rule.as_object().and_then(|rule| rule.iter().next()).expect("one thing");
     let each = |list: &str| value[list].as_array().expect("a list").iter();
@@ -76,11 +77,12 @@ fn the_first_rule_about_a_caller_decides() {
         rule(Some("web"), Verdict::Always(Action::Deny)),
         rule(Some("api"), requests),
         rule(Some("w.b"), Verdict::Always(Action::Allow)),
-        // comes too late
+        // Shadowed by the first rule.
         rule(Some("web"), Verdict::Always(Action::Allow)),
     ];
     let service = |name: &str| format!("spiffe://td/ns/default/dc/dc1/svc/{name}");
-    // caller, path, connection, request; each when the rest is refused and when it is allowed
+    // Each case has a caller, a path, and the results for a connection and a request, each under
+    // default deny and default allow.
     let cases = [
         (service("web"), "/", [false, false], [false, false]),
         (service("api"), "/a/b", [false, false], [true, true]),
@@ -97,7 +99,7 @@ fn the_first_rule_about_a_caller_decides() {
             let rules = Rules { rules: rules.clone(), default };
             let found = (allows(&of_connections(&rules), &caller, path), allows(&of_requests(&rules), &caller, path));
             assert_eq!(found, (connection[place], request[place]), "{caller} {path} {default:?}");
-            // the handshake may let in more, but nobody less
+            // The handshake may admit more callers than the rules, but never fewer.
             let known = callers(&rules).iter().any(|demand| {
                 let pattern = demand["matcher"]["safe_regex"]["regex"].as_str().expect("a pattern");
                 Pattern::new(pattern).expect("a pattern").is_match(&caller)
@@ -113,7 +115,7 @@ fn a_rule_that_cannot_be_read_refuses_everything() {
     let matches = RequestMatch { path: PathMatch::Regex("/secret/(".into()), ..RequestMatch::default() };
     let verdict = Verdict::Requests(vec![Permission { action: Action::Deny, matches }]);
     let control = of_requests(&Rules { rules: vec![rule(Some("web"), verdict)], default: Action::Allow });
-    assert!(!control.to_string().contains("secret"), "Envoy would refuse it: {control}");
+    assert!(!control.to_string().contains("secret"), "Envoy would reject it: {control}");
     assert!(!allows(&control, "spiffe://td/ns/default/dc/dc1/svc/web", "/"));
     assert!(allows(&control, "spiffe://td/ns/default/dc/dc1/svc/api", "/"));
 }
@@ -148,7 +150,8 @@ fn a_caller_of_another_cluster_is_not_the_service_of_the_same_name_here() {
 
 #[test]
 fn a_certificate_in_capitals_is_of_the_same_service() {
-    // the service of the rule, that of the certificate, whether they are one
+    // Each case has the service in the rule, the service in the certificate, and whether they
+    // match.
     for (named, shown, same) in [
         ("web", "WEB", true),
         ("WEB", "web", true),
@@ -173,7 +176,8 @@ fn a_certificate_in_capitals_is_of_the_same_service() {
 #[test]
 fn a_header_that_is_sent_twice_evades_no_rule() {
     use ValueMatch::*;
-    // what is wanted of the header, the opposite or not, what Envoy makes of those that are sent, whether it is refused and allowed for that
+    // Each case has the condition, whether it is inverted, the joined header, and whether a deny
+    // and an allow match.
     for (value, invert, sent, refuses, lets_in) in [
         (Exact("admin".into()), false, "admin", true, true),
         (Exact("admin".into()), false, "admin,admin", true, false),

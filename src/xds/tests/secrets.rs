@@ -1,4 +1,4 @@
-//! Certificates, and who vouches for them.
+//! Tests for secrets and certificate validation.
 
 use super::*;
 use crate::encode::encode;
@@ -16,7 +16,7 @@ fn a_root_vouches_for_its_own_trust_domain_alone() {
     };
     assert_eq!(roots(&["td"])["trusted_ca"]["inline_string"], "root of td\n");
     let several = roots(&["td", "west"]);
-    assert!(several["trusted_ca"].is_null(), "one for all would let each speak for all");
+    assert!(several["trusted_ca"].is_null(), "a shared bundle would trust every root for every domain");
     let domains = &several["custom_validator_config"]["typed_config"]["trust_domains"];
     for (place, name) in ["td", "west"].into_iter().enumerate() {
         assert_eq!(domains[place]["name"], name);

@@ -1,4 +1,4 @@
-//! One translator for all states of a proxy.
+//! Tests for the translator's cache.
 
 use super::mesh::told;
 use super::*;
@@ -6,7 +6,7 @@ use crate::Translator;
 use serde_json::json;
 use tribune_types::service::ConnectProxyConfig;
 
-/// What did not change is not translated again: nothing of that may show.
+/// Reusing cached parts must give the same result as a fresh translation.
 #[test]
 fn what_was_told_before_changes_nothing_of_what_is_told_now() {
     let first = reaching(&["db", "web"], Protocol::Http);
