@@ -1,5 +1,5 @@
-//! Simulates pools of members in one process and prints how fast they notice a death, what loss makes them believe, and
-//! what they send. `docs/gossip.md` shows the table and how to run this.
+//! Simulates gossip pools in one process and prints failure detection time, false positives under
+//! packet loss, and bandwidth. `docs/gossip.md` shows the results and how to run this.
 //!
 //! Arguments: sizes of pools (default 10 100 1000; 5000 takes some minutes and 4 GiB).
 
@@ -18,18 +18,19 @@ const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
 const LOSSES: [f64; 3] = [0.0, 0.05, 0.20];
 
-/// What one run came to.
+/// Results of one simulation run.
 struct Figures {
-    /// From the death to the first suspicion, to the first member that buries it, to the last one.
+    /// Time from the failure to the first suspicion, and until the first and last member declare it
+    /// dead.
     suspected: Option<Duration>,
     first: Option<Duration>,
     all: Option<Duration>,
-    /// Per minute of the quiet time before: suspicions of the living, and living declared dead by somebody.
+    /// False suspicions and false deaths per minute, before the failure.
     suspicions: f64,
     buried: f64,
-    /// Bytes of packets per member and second in the quiet time.
+    /// Packet bytes per member per second, before the failure.
     packets: f64,
-    /// Bytes of full exchanges per member and second over a long time, uncompressed.
+    /// Average uncompressed push/pull bytes per member per second.
     exchanges: f64,
 }
 
@@ -70,7 +71,8 @@ fn main() {
     }
 }
 
-/// Fewer for what takes long: a fifth of the packets lost keeps a big pool busy.
+/// Returns the number of runs. Large pools with high packet loss are slow to simulate and get
+/// fewer.
 fn repetitions(n: usize, loss: f64) -> u64 {
     match n {
         0..=200 => 20,
@@ -79,7 +81,7 @@ fn repetitions(n: usize, loss: f64) -> u64 {
     }
 }
 
-/// Kills a member of a pool in its middle age.
+/// Kills one member of a pool in steady state.
 fn death(n: usize, loss: f64, seed: u64) -> Figures {
     let (warm_up, quiet) = (5 * SECOND, if n > 200 { 20 } else { 60 } * SECOND);
     let mut pool = Pool::acquainted(n, seed + 1, lan);
@@ -149,7 +151,7 @@ fn death_row(n: usize, loss: f64, runs: &[Figures]) -> String {
     ])
 }
 
-/// Every member sends its state once per interval by itself and once, on average, as an answer.
+/// Each member sends its state once per interval as initiator and, on average, once as responder.
 fn exchange_bytes(pool: &mut Pool) -> f64 {
     let member = &mut pool.members[0];
     let state = member.swim.stream_request(&Exchange::PushPull { join: false }, &mut member.witness).len();
@@ -157,15 +159,16 @@ fn exchange_bytes(pool: &mut Pool) -> f64 {
     2.0 * state as f64 / interval.as_secs_f64()
 }
 
-/// SWIM and Lifeguard without loss: a probe comes after one period on average (every member is probed by somebody with
-/// probability 1 - 1/e per period, so 1/(1 - 1/e) periods less half of one), takes one period to fail, then the shortest
-/// suspicion runs, then the news spread.
+/// Predicts detection time for SWIM with Lifeguard and no loss. A member is probed with probability
+/// 1 - 1/e per period, so the first probe comes after 1/(1 - 1/e) - 0.5 periods. The probe takes
+/// one period to fail, followed by the minimum suspicion timeout and dissemination.
 fn predicted_death(n: usize) -> f64 {
     let wait = 1.0 / (1.0 - (-1.0f64).exp()) - 0.5;
     wait + 1.0 + suspicion_timeout(4, n, SECOND).as_secs_f64() + predicted_spread(n)
 }
 
-/// Push gossip with fan-out 3 every 200 ms: log of n to the base 4 rounds until it is common, ln(n)/3 more for the last.
+/// Predicts dissemination time for push gossip with fan-out 3 every 200 ms: log4(n) rounds to reach
+/// most members, and ln(n)/3 more to reach the rest.
 fn predicted_spread(n: usize) -> f64 {
     let ln = (n as f64).ln();
     0.2 * (ln / 4.0f64.ln() + ln / 3.0)

@@ -1,33 +1,32 @@
 //! Tribune: a service registry, health checker, key/value store and cluster coordinator, compatible with Consul.
 //!
-//! One binary is both the agent and its command line. The rooms, from the street to the cellar, are crates of their own in
-//! `src/`; each names in its `Cargo.toml` the rooms below that it uses (`docs/architecture.md` tells how data flows through
-//! them). This one puts them together for the binary, the tests and the benchmarks.
+//! One binary is both the agent and the CLI. Each component is a crate under `src/`, and this crate
+//! re-exports them for the binary, the tests and the benchmarks. The table lists them from the
+//! highest layer to the lowest. `docs/architecture.md` describes how data flows between them.
 //!
-//! | room | what it is for |
+//! | Crate | Purpose |
 //! |---|---|
-//! | [`cli`] | the command tree and its output |
-//! | [`http`], [`dns`], [`grpc`], [`ui`] | the doors of an agent |
-//! | [`agent`] | the daemon, local services, anti-entropy |
-//! | [`checks`] | health checks |
-//! | [`sidecar`], [`proxy`], [`xds`] | the proxy of the mesh: what it has to know, the data plane, and Envoy in its place |
-//! | [`client`] | the HTTP client that the commands use |
-//! | [`server`] | endpoint handlers, blocking queries, leader duties |
-//! | [`rpc`] | the server port: method table, multiplexing, connection pool |
-//! | [`gossip`] | membership, failure detection, events and queries |
-//! | [`raft`] | consensus, log on disk, snapshots |
-//! | [`state`] | tables, indexes, watches |
-//! | [`auth`] | who a caller is in another system: JSON web tokens, Kubernetes, AWS |
-//! | [`acl`] | who may do what |
-//! | [`peering`] | the model of cluster peering |
-//! | [`mesh`] | the model of the service mesh: config entries, intentions, discovery chains |
-//! | [`config`] | files and flags to `RuntimeConfig` |
-//! | [`tls`] | certificates, verifiers, the configurations of ports |
-//! | [`filter`] | the expression language of `?filter=` |
-//! | [`telemetry`] | metrics and logs |
-//! | [`process`] | child processes |
-//! | [`tasks`] | when a task wakes a second thread |
-//! | [`types`] | domain structs |
+//! | [`cli`] | Commands and their output |
+//! | [`http`], [`dns`], [`grpc`], [`ui`] | The agent's HTTP API, DNS and gRPC listeners, and web UI |
+//! | [`agent`] | The daemon, local services and anti-entropy |
+//! | [`checks`] | Health checks |
+//! | [`sidecar`], [`proxy`], [`xds`] | Mesh proxy configuration, built-in data plane, and Envoy xDS |
+//! | [`client`] | The HTTP API client used by the CLI |
+//! | [`server`] | RPC endpoints, blocking queries and leader tasks |
+//! | [`rpc`] | The RPC port: method table, multiplexing and connection pool |
+//! | [`gossip`] | SWIM membership, failure detection, and Serf events and queries |
+//! | [`raft`] | Raft consensus, log storage and snapshots |
+//! | [`state`] | The state store: tables, indexes and watches |
+//! | [`auth`] | ACL auth methods: JWT, Kubernetes and AWS IAM |
+//! | [`acl`] | ACL policies and authorization |
+//! | [`peering`] | The cluster peering model |
+//! | [`mesh`] | The service mesh model: config entries, intentions and discovery chains |
+//! | [`config`] | Loading files and flags into `RuntimeConfig` |
+//! | [`tls`] | Certificates, verifiers and per-protocol TLS configuration |
+//! | [`filter`] | The `?filter=` expression language |
+//! | [`telemetry`] | Metrics, logging and the audit log |
+//! | [`process`] | Child processes |
+//! | [`types`] | Domain types |
 
 pub use tribune_acl as acl;
 pub use tribune_agent as agent;

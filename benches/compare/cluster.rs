@@ -1,18 +1,19 @@
-//! Three servers and a client agent: rates through leader and follower, the loss of the leader, what idling costs.
+//! Cluster benchmarks with three servers and a client agent: throughput, failover time and idle
+//! cost.
 
 use crate::load;
 use crate::process::Server;
 use crate::scenarios::{Figure, Figures, VALUE, get_requests, put_request};
 use std::time::{Duration, Instant};
 
-/// A cluster of one binary; ended when dropped.
+/// A cluster whose agents all run the same binary. They are killed on drop.
 pub struct Cluster {
     servers: Vec<Server>,
     client: Server,
 }
 
 impl Cluster {
-    /// Starts three servers that find each other and a client agent, and waits until all of them take writes.
+    /// Starts three servers and a client agent, and waits until all of them accept writes.
     pub fn start(name: &str, binary: &str, number: usize) -> Result<Cluster, String> {
         let address = |host: usize| format!("127.{}.{}.{host}", 221 + number, std::process::id() % 250);
         let joins: Vec<String> = (1..=3).map(|host| format!("-retry-join={}", address(host))).collect();
@@ -25,7 +26,8 @@ impl Cluster {
         for server in &mut servers {
             server.wait_write()?;
         }
-        // as by default: that is also how often an idle agent looks whether it has to join again
+        // Use the default interval, because it also sets how often an idle agent checks whether to
+        // rejoin.
         let mut client = Server::spawn(name, binary, &address(9), &[&joins[..], &["-retry-interval=30s"]].concat())?;
         client.wait_write()?;
         let cluster = Cluster { servers, client };
@@ -53,7 +55,7 @@ impl Cluster {
         }
     }
 
-    /// Memory of an idle client agent and server, CPU of all three idle servers.
+    /// Measures the idle memory and CPU use of the client agent and the servers.
     pub async fn idle(&self, time: Duration) -> Vec<Figure> {
         let cpu = |servers: &[Server]| servers.iter().map(Server::cpu_seconds).sum::<f64>();
         let (servers, client) = (cpu(&self.servers), self.client.cpu_seconds());
@@ -68,7 +70,7 @@ impl Cluster {
         ]
     }
 
-    /// Writes and reads through the leader, a follower and the client agent.
+    /// Measures writes and reads through the leader, a follower and the client agent.
     pub async fn load(&self, time: Duration) -> Figures {
         let leader = self.leader()?;
         let follower = (leader + 1) % self.servers.len();
@@ -86,7 +88,7 @@ impl Cluster {
         Ok(figures)
     }
 
-    /// Kills the leader and measures the time until a follower acknowledges a write; then brings it back.
+    /// Kills the leader, measures the time until a follower acknowledges a write, and restarts it.
     pub fn lose_leader(&mut self) -> Figures {
         let leader = self.leader()?;
         let survivor = (leader + 1) % self.servers.len();

@@ -1,5 +1,5 @@
-//! Many Envoys that one agent configures, and a change that concerns all of them. They are played here: each has a connection of its own, asks for
-//! what Envoy asks for and acknowledges every answer.
+//! xDS fan-out benchmark: one agent pushes a change to many simulated Envoys. Each has its own
+//! connection, subscribes as Envoy does and ACKs every response.
 
 use crate::grpc::{self, Answers, Failure, framed};
 use crate::process::Server;
@@ -14,10 +14,10 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tribune::xds::messages::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Node};
 
-/// Changes that are measured; the median counts.
+/// Number of changes to measure. The median is reported.
 const CHANGES: u8 = 5;
 
-/// Most time for all to know something.
+/// Maximum time for an update to reach all Envoys.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 const EXCHANGE: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
@@ -26,12 +26,12 @@ const CLUSTER: &str = "cluster.v3.Cluster";
 const ENDPOINTS: &str = "endpoint.v3.ClusterLoadAssignment";
 const LISTENER: &str = "listener.v3.Listener";
 
-/// Where the called service is after a change; before the first one it is at 0.
+/// Returns the upstream's address after the given change; 0 is the initial state.
 fn place(change: u8) -> String {
     format!("127.9.9.{change}")
 }
 
-/// Starts an agent of a binary that configures Envoys.
+/// Starts an agent with the xDS server enabled.
 pub fn start(name: &str, binary: &str, number: usize) -> Result<Server, String> {
     let address = format!("127.{}.{}.{}", 230, std::process::id() % 250, number + 1);
     let ports = "-hcl=connect { enabled = true } ports { grpc = 8502 grpc_tls = 8503 }";
@@ -47,7 +47,8 @@ fn call(agent: &Server, change: u8) -> Result<(), String> {
     agent.must("PUT", "/v1/catalog/register", body.to_string().as_bytes()).map(drop)
 }
 
-/// Registers as many instances of a service with proxies that call another one, lets the proxies come and changes where the other one is.
+/// Registers `count` sidecars with a common upstream, connects them, and measures how fast changes
+/// to the upstream's address propagate.
 pub async fn load(agent: &Server, count: usize) -> Figures {
     call(agent, 0)?;
     for number in 0..count {
@@ -72,7 +73,7 @@ pub async fn load(agent: &Server, count: usize) -> Figures {
     ];
     let (mut times, mut costs) = (Vec::new(), Vec::new());
     for change in 1..=CHANGES {
-        // what the last one left to do is not part of this one
+        // Let leftover work from the previous change finish.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let (cpu, started) = (agent.cpu_seconds(), Instant::now());
         call(agent, change)?;
@@ -84,7 +85,7 @@ pub async fn load(agent: &Server, count: usize) -> Figures {
         values.sort_by(f64::total_cmp);
         values[values.len() / 2]
     };
-    figures.push(Figure::small(&row("all know a change"), median(times), "ms"));
+    figures.push(Figure::small(&row("change propagation time"), median(times), "ms"));
     figures.push(Figure::small(&row("server CPU each for a change"), median(costs), "µs"));
     Ok(figures)
 }
@@ -93,7 +94,7 @@ fn id(number: usize) -> String {
     format!("web-{number}-sidecar-proxy")
 }
 
-/// Waits until as many know a change.
+/// Waits until `count` Envoys have received the change.
 async fn all(
     count: usize,
     change: u8,
@@ -105,14 +106,14 @@ async fn all(
     while missing > 0 {
         tokio::select! {
             known = told.recv() => missing -= usize::from(known == Some(change)),
-            Some(end) = proxies.join_next() => return Err(format!("an Envoy was left alone: {}", end.unwrap_or_else(|error| error.to_string()))),
-            () = tokio::time::sleep_until(deadline) => return Err(format!("{missing} of {count} Envoys do not know change {change}")),
+            Some(end) = proxies.join_next() => return Err(format!("an Envoy was disconnected: {}", end.unwrap_or_else(|error| error.to_string()))),
+            () = tokio::time::sleep_until(deadline) => return Err(format!("{missing} of {count} Envoys did not receive change {change}")),
         }
     }
     Ok(())
 }
 
-/// Plays an Envoy and tells of every change that it learns. Gives the reason of its end.
+/// Simulates an Envoy and reports each change it receives. Returns the reason it stopped.
 async fn envoy(grpc: String, number: usize, tell: mpsc::UnboundedSender<u8>) -> String {
     match exchange(&grpc, number, &tell).await {
         Ok(()) => "the stream has ended".to_owned(),

@@ -1,5 +1,5 @@
-//! etcd with the same work: another store that keeps each write on a majority of disks before it answers. It speaks gRPC, so each client has a
-//! connection with HTTP/2 and one request at a time on it.
+//! Runs the KV workloads against etcd, which also persists each write to a quorum before
+//! responding. Each client has one gRPC connection with one request in flight.
 
 use crate::grpc::{self, Answers, Failure, framed};
 use crate::load::{self, Histogram, Outcome};
@@ -19,10 +19,10 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
-/// Name of its column.
+/// Column name in the results table.
 pub const NAME: &str = "etcd";
 
-/// Messages of its API, as far as they are used here (`rpc.proto` of etcd).
+/// The subset of etcd's `rpc.proto` that the benchmark uses.
 mod messages {
     /// `PutRequest`.
     #[derive(Clone, PartialEq, prost::Message)]
@@ -38,7 +38,7 @@ mod messages {
     pub struct Find {
         #[prost(bytes = "vec", tag = "1")]
         pub key: Vec<u8>,
-        /// What this server knows is enough.
+        /// Allows a stale read from this server's local state.
         #[prost(bool, tag = "7")]
         pub serializable: bool,
     }
@@ -50,11 +50,11 @@ mod messages {
         pub count: i64,
     }
 
-    /// `PutResponse`, of which nothing is of interest.
+    /// `PutResponse`, with all fields ignored.
     #[derive(Clone, PartialEq, prost::Message)]
     pub struct Done {}
 
-    /// `WatchRequest` that begins one.
+    /// `WatchRequest` that creates a watch.
     #[derive(Clone, PartialEq, prost::Message)]
     pub struct Watch {
         #[prost(message, optional, tag = "1")]
@@ -75,10 +75,10 @@ const PUT: &str = "etcdserverpb.KV/Put";
 const RANGE: &str = "etcdserverpb.KV/Range";
 const WATCH: &str = "etcdserverpb.Watch/Watch";
 
-/// Keys that are there to be read.
+/// Number of keys preloaded for reads.
 const KEYS: u64 = 1000;
 
-/// A running etcd with a data directory; ended when dropped.
+/// A running etcd with a data directory. It is killed on drop.
 pub struct Etcd {
     address: String,
     child: Child,
@@ -98,7 +98,7 @@ fn text(error: impl std::fmt::Display) -> String {
 }
 
 impl Etcd {
-    /// Starts it as a cluster of one, with [`KEYS`].
+    /// Starts a single-node cluster and preloads [`KEYS`] keys.
     pub async fn start(binary: &str) -> Result<Etcd, String> {
         let host = format!("127.220.{}.99", std::process::id() % 250);
         let dir = std::env::temp_dir().join(format!("compare-{host}"));
@@ -127,7 +127,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// Memory when nothing happens.
+    /// Returns the idle RSS.
     pub fn idle(&self) -> Figure {
         Figure::small("RSS idle", rss_mib(self.child.id()), "MiB")
     }
@@ -136,7 +136,7 @@ impl Etcd {
         measured_by(|| cpu_seconds(self.child.id()), SERVER_CPU, row, load).await
     }
 
-    /// The rows of a scenario that it has something for.
+    /// Runs a scenario. Returns no results if etcd has no equivalent.
     pub async fn figures(&self, scenario: &str, time: Duration) -> Figures {
         let mut figures = Vec::new();
         match scenario {
@@ -165,7 +165,7 @@ impl Etcd {
         Ok(figures)
     }
 
-    /// Many who watch one key, and a change of it.
+    /// Measures how fast a change to one key reaches `count` watchers.
     pub async fn watchers(&self, count: usize) -> Figures {
         let before = rss_mib(self.child.id());
         let mut tasks: Vec<Watcher> = Vec::with_capacity(count);
@@ -183,7 +183,7 @@ impl Etcd {
     }
 }
 
-/// Writes some of the keys that are read later.
+/// Preloads a range of the keys used by the read benchmarks.
 async fn put(address: &str, keys: Range<u64>) -> Result<(), Failure> {
     let mut sender = grpc::connect(TcpStream::connect(address).await?).await?;
     for key in keys {
@@ -193,7 +193,7 @@ async fn put(address: &str, keys: Range<u64>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A call with one message and one answer.
+/// Makes a unary gRPC call.
 async fn ask<A: Message + Default>(
     sender: &mut SendRequest<Full<Bytes>>,
     method: &str,
@@ -201,16 +201,16 @@ async fn ask<A: Message + Default>(
 ) -> Result<A, Failure> {
     let mut answers: Answers<A> = grpc::call(sender, method, Full::new(message)).await?;
     let answer = answers.next().await?.ok_or_else(|| answers.reason())?;
-    // the status comes last
+    // The gRPC status follows the message.
     answers.next().await?;
     Ok(answer)
 }
 
-/// Follows the first key, as client number so many.
+/// Watches the first key as client `number`.
 async fn watch(number: usize, address: &str) -> Result<Answers<Seen>, Failure> {
     let mut sender = grpc::connect(load::connect_as(number, address).await?).await?;
     let watch = framed(&Watch { create: Some(Find { key: b"read/0".to_vec(), serializable: false }) });
-    // a request that has ended ends the watch
+    // Keep the request stream open, because closing it cancels the watch.
     let body = StreamBody::new(stream::iter([Ok::<_, Infallible>(Frame::data(watch))]).chain(stream::pending()));
     let mut answers: Answers<Seen> = grpc::call(&mut sender, WATCH, body).await?;
     match answers.next().await? {
@@ -219,7 +219,8 @@ async fn watch(number: usize, address: &str) -> Result<Answers<Seen>, Failure> {
     }
 }
 
-/// Keeps `connections` busy for `duration` with calls of a method; `make` gives the message by connection and turn.
+/// Calls `method` on `connections` connections for `duration`. `make` builds each message from the
+/// connection number and iteration.
 async fn keep_busy<A: Message + Default>(
     address: String,
     method: &'static str,

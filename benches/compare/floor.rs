@@ -1,7 +1,10 @@
-//! The least that a server can do: what the others are compared with to see what is their own.
+//! Minimal baseline servers, which separate an agent's own cost from that of the kernel and
+//! libraries.
 //!
-//! One answers every HTTP request with the same answer, through hyper alone; another reads each DNS question with hickory and sends the same
-//! packet; a third is the first with one block written to the disk before each answer. All take their answer from a real server and run as processes of their own, so that their CPU time is measured in the same way.
+//! The HTTP baseline sends a fixed response using only hyper. The DNS baseline parses each query
+//! with hickory and sends a fixed packet. The durable baseline is the HTTP one plus one synced
+//! block write per request. Each replays a response captured from a real server and runs as a
+//! separate process, so its CPU time is measured in the same way.
 
 use crate::load;
 use crate::process::{Server, cpu_seconds, sleeps};
@@ -24,10 +27,10 @@ use std::os::unix::fs::FileExt;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Name of its column.
-pub const NAME: &str = "floor";
+/// Column name in the results table.
+pub const NAME: &str = "baseline";
 
-/// A server that always says the same; ended when dropped.
+/// A server that sends a fixed response. It is killed on drop.
 pub struct Floor {
     /// `ip:port`.
     pub address: String,
@@ -35,7 +38,7 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// Starts one for a protocol beside a server, from which it has its answer.
+    /// Starts a baseline server for `protocol` on the IP address of `server`.
     fn start(protocol: &str, beside: &Server, answer: &[u8]) -> Result<Floor, String> {
         let address = format!("{}:{}", beside.address, if protocol == "dns" { 9600 } else { 9500 });
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
@@ -43,22 +46,22 @@ impl Floor {
             .args(["--floor", protocol, &address])
             .stdin(Stdio::piped())
             .spawn()
-            .map_err(|error| format!("no floor: {error}"))?;
+            .map_err(|error| format!("failed to start the baseline server: {error}"))?;
         let given = child.stdin.take().map(|mut stdin| stdin.write_all(answer));
         let floor = Floor { address, child };
-        given.transpose().map_err(|error| format!("the floor takes no answer: {error}"))?;
-        // all listen on TCP
+        given.transpose().map_err(|error| format!("failed to send the response to the baseline server: {error}"))?;
+        // Every baseline listens on TCP, including the DNS one.
         let started = Instant::now();
         while TcpStream::connect(&floor.address).is_err() {
             if started.elapsed() > Duration::from_secs(10) {
-                return Err(format!("the floor does not listen on {}", floor.address));
+                return Err(format!("the baseline server is not listening on {}", floor.address));
             }
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(floor)
     }
 
-    /// Id of its process.
+    /// Returns the process ID.
     pub fn process(&self) -> u32 {
         self.child.id()
     }
@@ -71,17 +74,17 @@ impl Drop for Floor {
     }
 }
 
-/// A kind of request that has a floor.
+/// A request type that has a baseline.
 #[derive(Clone, Copy)]
 pub enum Kind {
     Put,
     Get,
     Health,
-    /// With the type of the records.
+    /// A DNS query for the given record type.
     Dns(u16),
 }
 
-/// All of them, by their rows.
+/// Every request type with its row label.
 pub const ROWS: [(&str, Kind); 5] = [
     ("KV put at one connection", Kind::Put),
     ("KV get", Kind::Get),
@@ -91,9 +94,9 @@ pub const ROWS: [(&str, Kind); 5] = [
 ];
 
 impl Kind {
-    /// Starts its floor, with the answer of this server.
+    /// Starts the baseline for this request type, using a response captured from `server`.
     pub fn floor(self, server: &Server) -> Result<Floor, String> {
-        let http = |method, target| server.answer(method, target, b"").ok_or_else(|| format!("no answer for {target}"));
+        let http = |method, target| server.answer(method, target, b"").ok_or_else(|| format!("no response for {target}"));
         let (protocol, answer) = match self {
             Kind::Put => ("durable", http("PUT", "/v1/kv/write/0/0")),
             Kind::Get => ("http", http("GET", "/v1/kv/read/100")),
@@ -103,12 +106,12 @@ impl Kind {
         Floor::start(protocol, server, &answer?)
     }
 
-    /// Where a server takes it.
+    /// Returns the address on which `server` accepts this request type.
     pub fn address(self, server: &Server) -> &str {
         if matches!(self, Kind::Dns(_)) { &server.dns } else { &server.http }
     }
 
-    /// What one request costs the process at an address.
+    /// Measures the per-request cost of the process listening on `address`.
     pub async fn figures(self, row: &str, address: &str, process: u32, time: Duration) -> Vec<Figure> {
         let (slept, cpu) = (sleeps(process), cpu_seconds(process));
         let outcome = match self {
@@ -128,7 +131,7 @@ impl Kind {
     }
 }
 
-/// What the process of a floor does: serves the answer from its standard input until it is ended.
+/// Runs a baseline process: reads a response from stdin and serves it until killed.
 pub fn serve(protocol: &str, address: &str) -> Result<(), Box<dyn Error>> {
     let mut answer = Vec::new();
     std::io::stdin().read_to_end(&mut answer)?;
@@ -136,26 +139,26 @@ pub fn serve(protocol: &str, address: &str) -> Result<(), Box<dyn Error>> {
         "http" => tokio::runtime::Runtime::new()?.block_on(serve_http(address, &answer, None)),
         "durable" => tokio::runtime::Runtime::new()?.block_on(serve_http(address, &answer, Some(journal()?))),
         "dns" => serve_dns(address, &answer),
-        other => Err(format!("there is no floor for {other}").into()),
+        other => Err(format!("there is no baseline for {other}").into()),
     }
 }
 
-/// What is written past the page cache.
+/// A block aligned for direct I/O.
 #[repr(align(4096))]
 struct Block([u8; 4096]);
 
 static BLOCK: Block = Block([1; 4096]);
 
-/// A file beside the data of the servers that is written as cheaply as theirs.
+/// Opens a journal file on the same file system as the servers' data, using direct I/O as they do.
 fn journal() -> Result<&'static File, Box<dyn Error>> {
     let file = tempfile::tempfile()?;
-    // where a file system cannot do that, nobody can
+    // If the file system lacks `O_DIRECT`, the servers cannot use it either.
     let _ = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
     Ok(Box::leak(Box::new(file)))
 }
 
 async fn serve_http(address: &str, answer: &[u8], journal: Option<&'static File>) -> Result<(), Box<dyn Error>> {
-    let end = answer.windows(4).position(|window| window == b"\r\n\r\n").ok_or("the answer has no end of headers")?;
+    let end = answer.windows(4).position(|window| window == b"\r\n\r\n").ok_or("the response headers are not terminated")?;
     let body = Bytes::copy_from_slice(&answer[end + 4..]);
     let mut headers = HeaderMap::new();
     for line in std::str::from_utf8(&answer[..end])?.split("\r\n").skip(1) {
@@ -171,7 +174,7 @@ async fn serve_http(address: &str, answer: &[u8], journal: Option<&'static File>
         let (headers, body) = (headers.clone(), body.clone());
         tokio::spawn(async move {
             let service = service_fn(|_: Request<Incoming>| {
-                // on the thread that answers: nobody is woken
+                // Write on the request's own thread, to avoid a wakeup.
                 let written =
                     journal.map_or(Ok(()), |file| file.write_all_at(&BLOCK.0, 0).and_then(|()| file.sync_data()));
                 let mut response = Response::new(Full::new(body.clone()));
@@ -179,13 +182,13 @@ async fn serve_http(address: &str, answer: &[u8], journal: Option<&'static File>
                 std::future::ready(written.map(|()| response))
             });
             let mut builder = http1::Builder::new();
-            // a client that goes away ends its connection, and that is all
+            // Ignore errors from clients that disconnect.
             let _ = builder.title_case_headers(true).serve_connection(TokioIo::new(stream), service).await;
         });
     }
 }
 
-/// One thread for each core, as the others have.
+/// Serves DNS with one thread per core, like the servers under test.
 fn serve_dns(address: &str, answer: &[u8]) -> Result<(), Box<dyn Error>> {
     let socket = UdpSocket::bind(address)?;
     let _ready = std::net::TcpListener::bind(address)?;

@@ -1,4 +1,4 @@
-//! gRPC as a client speaks it who measures: one connection, messages by hand.
+//! A minimal gRPC client for benchmarks, with one connection and manual message framing.
 
 use crate::load::Duplex;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -12,13 +12,13 @@ use std::error::Error;
 use std::marker::PhantomData;
 use tokio::net::TcpStream;
 
-/// What can go wrong on the way.
+/// Any transport or decoding error.
 pub type Failure = Box<dyn Error + Send + Sync>;
 
-/// Connects.
+/// Opens an HTTP/2 connection over `stream`.
 ///
 /// # Errors
-/// Nobody who speaks HTTP/2 is there.
+/// Returns an error if the HTTP/2 handshake fails.
 pub async fn connect<B>(stream: TcpStream) -> Result<SendRequest<B>, Failure>
 where
     B: Body<Data: Send, Error: Into<Failure>> + Send + Unpin + 'static,
@@ -27,10 +27,10 @@ where
     handshake(stream).await
 }
 
-/// [`connect`] over any stream.
+/// Performs the HTTP/2 handshake over any stream.
 ///
 /// # Errors
-/// The same.
+/// Returns an error if the handshake fails.
 pub async fn handshake<B>(stream: impl Duplex + 'static) -> Result<SendRequest<B>, Failure>
 where
     B: Body<Data: Send, Error: Into<Failure>> + Send + Unpin + 'static,
@@ -43,7 +43,7 @@ where
 /// Calls a method, given as `package.Service/Method`.
 ///
 /// # Errors
-/// The connection has ended.
+/// Returns an error if the connection is closed.
 pub async fn call<B, A>(sender: &mut SendRequest<B>, method: &str, body: B) -> Result<Answers<A>, Failure>
 where
     B: Body<Data: Send, Error: Into<Failure>> + Send + Unpin + 'static,
@@ -53,7 +53,7 @@ where
     Ok(Answers { answer: sender.send_request(request.body(body)?).await?, read: BytesMut::new(), kind: PhantomData })
 }
 
-/// A message as gRPC sends it: without compression, after its length.
+/// Encodes a message as an uncompressed, length-prefixed gRPC frame.
 pub fn framed(message: &impl Message) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(0);
@@ -62,7 +62,7 @@ pub fn framed(message: &impl Message) -> Bytes {
     out.freeze()
 }
 
-/// The messages of an answer.
+/// The message stream of a gRPC response.
 pub struct Answers<A> {
     answer: Response<Incoming>,
     read: BytesMut,
@@ -70,10 +70,10 @@ pub struct Answers<A> {
 }
 
 impl<A: Message + Default> Answers<A> {
-    /// The next one; none after the last.
+    /// Returns the next message, or `None` at the end of the stream.
     ///
     /// # Errors
-    /// The connection has ended, or what comes is something else.
+    /// Returns an error if the connection is closed or the message cannot be decoded.
     pub async fn next(&mut self) -> Result<Option<A>, Failure> {
         loop {
             if let Some(length) = self.read.get(1..5) {
@@ -89,7 +89,7 @@ impl<A: Message + Default> Answers<A> {
         }
     }
 
-    /// Why there are no more.
+    /// Returns the `grpc-message` header, which explains why the stream ended.
     pub fn reason(&self) -> String {
         format!("{:?}", self.answer.headers().get("grpc-message"))
     }

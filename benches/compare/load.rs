@@ -25,7 +25,7 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Counts one latency.
+    /// Records one latency sample.
     pub fn record(&mut self, latency: Duration) {
         let nanos = (latency.as_nanos() as u64).max(16);
         let power = nanos.ilog2() as usize;
@@ -41,12 +41,12 @@ impl Histogram {
         self.count += other.count;
     }
 
-    /// How many latencies were recorded.
+    /// Returns the number of samples.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// The latency that `share` (0 to 1) of the requests did not exceed, milliseconds.
+    /// Returns the latency in milliseconds at quantile `share` (0 to 1).
     pub fn quantile_ms(&self, share: f64) -> f64 {
         let wanted = (self.count as f64 * share).ceil() as u64;
         let mut seen = 0;
@@ -61,14 +61,14 @@ impl Histogram {
     }
 }
 
-/// Result of a load.
+/// The result of a load run.
 #[derive(Clone, Default)]
 pub struct Outcome {
-    /// Requests answered as expected, per second.
+    /// Successful requests per second.
     pub per_second: f64,
-    /// Latencies.
+    /// Latencies of the successful requests.
     pub latency: Histogram,
-    /// Requests that failed.
+    /// Number of failed requests.
     pub failures: u64,
 }
 
@@ -84,20 +84,21 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects.
+    /// Connects to `address`.
     pub async fn open(address: &str) -> std::io::Result<Connection> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Connection { stream: Box::new(stream), buffer: Vec::with_capacity(16 << 10) })
     }
 
-    /// Connects as client number so many.
+    /// Connects from the source address of client `number`.
     pub async fn open_as(number: usize, address: &str) -> std::io::Result<Connection> {
-        // room for the answer of a watcher, and used once: getting it from the system is no part of what is measured
+        // Touch the buffer now so that its page faults are not measured. It fits one watcher
+        // response.
         Ok(Connection { stream: Box::new(connect_as(number, address).await?), buffer: vec![1; 4 << 10] })
     }
 
-    /// Connects over TLS, if there is a configuration for it.
+    /// Connects, using TLS if `tls` is set.
     async fn open_with(address: &str, tls: Option<&Arc<ClientConfig>>) -> std::io::Result<Connection> {
         let connection = Connection::open(address).await?;
         match tls {
@@ -106,7 +107,7 @@ impl Connection {
         }
     }
 
-    /// Begins TLS.
+    /// Upgrades the connection to TLS.
     pub async fn secured(self, config: &Arc<ClientConfig>) -> std::io::Result<Connection> {
         let name = ServerName::try_from("bench").map_err(std::io::Error::other)?;
         Ok(Connection {
@@ -115,12 +116,12 @@ impl Connection {
         })
     }
 
-    /// Its stream, for another protocol.
+    /// Returns the underlying stream for use with another protocol.
     pub fn into_stream(self) -> Box<dyn Duplex> {
         self.stream
     }
 
-    /// Sends a prepared request and reads the whole answer; returns the status and the index header.
+    /// Sends an encoded request and reads the response. Returns the status and `X-Consul-Index`.
     pub async fn exchange(&mut self, request: &[u8]) -> std::io::Result<(u16, u64)> {
         self.stream.write_all(request).await?;
         self.stream.flush().await?;
@@ -184,7 +185,8 @@ impl Connection {
     }
 }
 
-/// Connects as client number so many. Servers let an address have a limited number of connections, and it has a limited number of ports.
+/// Connects as client `number`. Clients are spread over source addresses because servers limit
+/// connections per IP and each IP has a limited number of ephemeral ports.
 pub async fn connect_as(number: usize, address: &str) -> std::io::Result<TcpStream> {
     const OF_ADDRESS: usize = 5000;
     let source = Ipv4Addr::new(127, 99, 0, (number / OF_ADDRESS) as u8 + 1);
@@ -198,14 +200,15 @@ fn find<const N: usize>(haystack: &[u8], needle: &[u8; N]) -> Option<usize> {
     haystack.windows(N).position(|window| window == needle)
 }
 
-/// The bytes of a request.
+/// Encodes an HTTP/1.1 request.
 pub fn request(method: &str, target: &str, body: &[u8]) -> Vec<u8> {
     let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
     [method.as_bytes(), b" ", target.as_bytes(), b" HTTP/1.1\r\nHost: bench\r\n", length.as_bytes(), b"\r\n", body]
         .concat()
 }
 
-/// Keeps `connections` busy for `duration`; `make` gives the request by connection and turn.
+/// Sends requests on `connections` connections for `duration`. `make` builds each request from the
+/// connection number and iteration.
 pub async fn http(
     address: &str,
     connections: usize,
@@ -215,7 +218,7 @@ pub async fn http(
     http_over(None, address, connections, duration, make).await
 }
 
-/// [`http`] over TLS, if there is a configuration for it.
+/// Runs [`http`], using TLS if `tls` is set.
 pub async fn http_over(
     tls: Option<Arc<ClientConfig>>,
     address: &str,
@@ -255,10 +258,10 @@ pub async fn http_over(
     sum(tasks, duration).await
 }
 
-/// Sends so many requests, over `connections` at a time; `make` gives each by its number.
+/// Sends `count` requests over `connections` connections. `make` builds each from its number.
 ///
 /// # Errors
-/// The first that is not answered with 200.
+/// Returns an error if a request fails or gets a status other than 200.
 pub async fn each(
     address: &str,
     connections: usize,
@@ -277,7 +280,7 @@ pub async fn each(
                 }
                 match connection.exchange(&make(number)).await {
                     Ok((200, _)) => {}
-                    Ok((status, _)) => return Err(format!("request {number} was answered with {status}")),
+                    Ok((status, _)) => return Err(format!("request {number} failed with status {status}")),
                     Err(error) => return Err(error.to_string()),
                 }
             }
@@ -289,7 +292,7 @@ pub async fn each(
     Ok(())
 }
 
-/// What clients come to together that were busy for `duration`.
+/// Merges the results of clients that ran for `duration`.
 pub async fn sum(clients: Vec<JoinHandle<(Histogram, u64)>>, duration: Duration) -> Outcome {
     let mut outcome = Outcome::default();
     for client in clients {
@@ -302,7 +305,7 @@ pub async fn sum(clients: Vec<JoinHandle<(Histogram, u64)>>, duration: Duration)
     outcome
 }
 
-/// Keeps `sockets` UDP sockets busy with one question each in flight.
+/// Sends DNS queries on `sockets` UDP sockets, each with one query in flight.
 pub async fn dns(address: &str, sockets: usize, duration: Duration, question: Vec<u8>) -> Outcome {
     let deadline = Instant::now() + duration;
     let local: SocketAddr = format!("{}:0", address.split(':').next().unwrap_or("127.0.0.1"))
@@ -348,7 +351,7 @@ pub async fn dns(address: &str, sockets: usize, duration: Duration, question: Ve
     outcome
 }
 
-/// What a server answers to one question.
+/// Sends one DNS query and returns the response.
 pub fn dns_answer(address: &str, question: &[u8]) -> Result<Vec<u8>, String> {
     let ask = || {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
@@ -359,10 +362,10 @@ pub fn dns_answer(address: &str, question: &[u8]) -> Result<Vec<u8>, String> {
         answer.truncate(length);
         Ok(answer)
     };
-    ask().map_err(|error: std::io::Error| format!("no answer from {address}: {error}"))
+    ask().map_err(|error: std::io::Error| format!("no response from {address}: {error}"))
 }
 
-/// A DNS question with EDNS 1232.
+/// Encodes a DNS query with an EDNS payload size of 1232.
 pub fn dns_question(name: &str, kind: u16) -> Vec<u8> {
     let mut bytes = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 1];
     for label in name.split('.').filter(|label| !label.is_empty()) {

@@ -1,26 +1,29 @@
-//! Runs two or more Consul-compatible binaries side by side and prints figures with ratios.
+//! Benchmarks two or more Consul-compatible binaries side by side and prints results with ratios.
 //!
 //! ```text
 //! cargo bench --bench compare -- tribune=target/dist/tribune consul=/path/to/consul [options]
-//!   --seconds N     length of each load, default 4
-//!   --rounds N      rounds per scenario, the median counts, default 3
-//!   --watchers N    with a connection each, default 5000
-//!   --streams N     watchers that share connections by HTTP/2, default 0 = left out
-//!   --keys N        size of the million-keys scenario, default 0 = left out
-//!   --envoys N      that one agent configures, default 1000
-//!   --nodes N       of the large catalog, default 10000
-//!   --only A,B      of put, get, health, changes, dns, watchers, quiet, keys, cluster, floors, catalog, mesh, envoys
-//!   --envoy PATH    Envoy, for a column of its own in the rows of the mesh
-//!   --etcd PATH     etcd, for a column of its own in the rows of put, get and watchers
+//!   --seconds N     duration of each load, default 4
+//!   --rounds N      rounds per scenario (the median is reported), default 3
+//!   --watchers N    watchers with one connection each, default 5000
+//!   --streams N     watchers multiplexed over HTTP/2, default 0 (skipped)
+//!   --keys N        keys in the million-keys scenario, default 0 (skipped)
+//!   --envoys N      Envoys per agent, default 1000
+//!   --nodes N       nodes in the large catalog, default 10000
+//!   --only A,B      any of put, get, health, changes, dns, watchers, quiet, keys, cluster, floors,
+//!                   catalog, mesh, envoys
+//!   --envoy PATH    Envoy binary; adds a column to the mesh rows
+//!   --etcd PATH     etcd binary; adds a column to the put, get and watchers rows
 //! ```
-//! All servers run during the whole comparison, each on its own loopback address with a data directory; every scenario
-//! goes round all of them in turn, so a machine that drifts does so for all. Ratios within one run are the result.
+//! All servers run for the whole comparison, each with its own loopback address and data directory.
+//! Scenarios alternate between the servers, so drift in machine speed affects them equally. Only
+//! ratios within one run are meaningful.
 //!
-//! Some are compared only when that is asked for: `--only floors` the least that a put, a get or a DNS question can cost on this machine,
-//! `--only catalog` a large catalog, `--only mesh` proxies, `--only envoys` agents that configure many Envoys.
+//! Four scenarios run only when named in `--only`: `floors` (the baseline cost of a put, a get or a
+//! DNS query on this machine), `catalog` (a large catalog), `mesh` (proxies) and `envoys` (xDS
+//! fan-out).
 //!
-//! A server whose name ends with `+acl` runs with access control and a token that may do most things: `on+acl=X off=X` with
-//! the same binary twice shows what that costs.
+//! A server whose name ends in `+acl` runs with ACLs enabled and a broadly privileged token. Pass
+//! the same binary twice, as in `on+acl=X off=X`, to measure the cost of ACLs.
 
 mod cluster;
 mod envoys;
@@ -41,7 +44,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use watchers::{Crowd, Over, SERVICE, Subject};
 
-/// For how long idle agents are watched: some of what they do comes twice a minute.
+/// How long idle agents are observed. Some background tasks run only every 30 seconds.
 const QUIET: Duration = Duration::from_secs(60);
 
 struct Options {
@@ -63,12 +66,12 @@ impl Options {
         self.only.is_empty() || self.asks(scenario)
     }
 
-    /// A single server of each binary.
+    /// Starts one server per binary.
     fn servers(&self) -> Result<Vec<Server>, String> {
         self.binaries.iter().enumerate().map(|(number, (name, binary))| Server::start(name, binary, number)).collect()
     }
 
-    /// Place of another column.
+    /// Returns the index of the named column.
     fn column(&self, name: &str) -> usize {
         self.names().iter().position(|column| column == name).unwrap_or_default()
     }
@@ -77,7 +80,7 @@ impl Options {
         self.only.iter().any(|only| only == scenario)
     }
 
-    /// Names of the columns: the binaries, then others.
+    /// Returns the column names: the binaries, followed by Envoy, etcd and the baseline.
     fn names(&self) -> Vec<String> {
         let envoy = self.envoy.as_ref().filter(|_| self.asks("mesh")).map(|_| mesh::ENVOY);
         let etcd = self.etcd.as_ref().map(|_| etcd::NAME);
@@ -118,7 +121,7 @@ fn options() -> Result<Options, String> {
             "--only" => options.only = value()?.split(',').map(str::to_owned).collect(),
             _ => match arg.split_once('=') {
                 Some((name, path)) => options.binaries.push((name.to_owned(), path.to_owned())),
-                None => return Err(format!("not understood: {arg}")),
+                None => return Err(format!("unknown argument: {arg}")),
             },
         }
     }
@@ -137,7 +140,7 @@ fn main() {
         && first == "--floor"
     {
         if let Err(error) = floor::serve(protocol, address) {
-            eprintln!("compare: floor {protocol} {address}: {error}");
+            eprintln!("compare: baseline {protocol} {address}: {error}");
             std::process::exit(1);
         }
         return;
@@ -260,13 +263,13 @@ async fn compare(options: Options) -> Result<(), String> {
     Ok(())
 }
 
-/// Each kind of request at the servers and at its floor, in turns with nothing else between them.
+/// Measures each request type against the servers and its baseline, back to back.
 async fn compare_floors(options: &Options, table: &mut Table) -> Result<(), String> {
     let servers = options.servers()?;
     servers.iter().try_for_each(scenarios::prepare)?;
     let time = Duration::from_secs_f64(options.seconds);
     for (row, kind) in floor::ROWS {
-        eprintln!("floor {row}");
+        eprintln!("baseline {row}");
         let floor = kind.floor(&servers[0])?;
         for _ in 0..options.rounds {
             for (number, server) in servers.iter().enumerate() {
@@ -278,7 +281,7 @@ async fn compare_floors(options: &Options, table: &mut Table) -> Result<(), Stri
     Ok(())
 }
 
-/// Proxies of the mesh: those of the binaries, and Envoy beside the agent of the first one.
+/// Compares each binary's built-in proxy, and Envoy configured by the first binary's agent.
 async fn compare_proxies(options: &Options, table: &mut Table) -> Result<(), String> {
     let (mut agents, mut contenders) = (Vec::new(), Vec::new());
     for (number, (name, binary)) in options.binaries.iter().enumerate() {
@@ -306,7 +309,7 @@ async fn compare_proxies(options: &Options, table: &mut Table) -> Result<(), Str
     Ok(())
 }
 
-/// Clusters of three servers and a client agent.
+/// Compares clusters of three servers and a client agent.
 async fn compare_clusters(options: &Options, table: &mut Table) -> Result<(), String> {
     let mut clusters = Vec::new();
     for (number, (name, binary)) in options.binaries.iter().enumerate() {
@@ -329,7 +332,7 @@ async fn compare_clusters(options: &Options, table: &mut Table) -> Result<(), St
     Ok(())
 }
 
-/// Those who wait, each time at a new server.
+/// Compares blocking queries, starting a fresh server for each measurement.
 async fn compare_watchers(options: &Options, table: &mut Table) -> Result<(), String> {
     let crowds = [
         Crowd { count: options.watchers, of: Subject::Key, over: Over::Http },
@@ -352,7 +355,8 @@ async fn compare_watchers(options: &Options, table: &mut Table) -> Result<(), St
     Ok(())
 }
 
-/// Single servers that nobody asks anything, and how near they come to that again when watchers have left.
+/// Compares the CPU use of idle servers, and how much memory they release after watchers
+/// disconnect.
 async fn compare_quiet(options: &Options, table: &mut Table) -> Result<(), String> {
     eprintln!("quiet servers");
     let servers = options.servers()?;
@@ -371,7 +375,7 @@ async fn compare_quiet(options: &Options, table: &mut Table) -> Result<(), Strin
     Ok(())
 }
 
-/// Single servers.
+/// Compares single servers.
 async fn compare_servers(options: &Options, table: &mut Table) -> Result<(), String> {
     let wanted = |name: &str| options.wants(name);
     let time = Duration::from_secs_f64(options.seconds);

@@ -1,5 +1,6 @@
-//! Proxies of the service mesh: the built-in ones of the binaries, and Envoy with the same job from a file. Each contender has a proxy of the
-//! calling service and one for each service that is called, with mutual TLS between them. The services themselves are here.
+//! Service mesh proxy benchmarks: each binary's built-in proxy, and Envoy with an equivalent static
+//! configuration. A contender has one downstream proxy and one proxy per upstream service, with
+//! mTLS between them. The upstream services run in this process.
 
 use crate::load::{self, Connection, Histogram, Outcome};
 use crate::process::{Server, cpu_seconds, rss_mib, run, stop};
@@ -11,22 +12,22 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Name of the column of Envoy.
+/// Name of Envoy's column in the results table.
 pub const ENVOY: &str = "envoy";
 
-/// Clients at a time.
+/// Number of concurrent clients.
 const CLIENTS: usize = 64;
 
-/// Connections that are held open for the last row.
+/// Number of connections held open for the memory measurement.
 const OPEN: usize = 1000;
 
-/// Length of long answers, bytes.
+/// Size of a large response body.
 const LONG: usize = 1 << 20;
 
-/// The service that is reached without looking into connections, and the one whose requests are looked at.
+/// The upstream services: one proxied at L4 (TCP) and one at L7 (HTTP).
 const SERVICES: [&str; 2] = ["db", "api"];
 
-/// A running proxy; ended when dropped.
+/// A running proxy. It is stopped on drop.
 struct Proxy(Child);
 
 impl Drop for Proxy {
@@ -37,11 +38,11 @@ impl Drop for Proxy {
 
 /// The proxies of one contender.
 pub struct Contender {
-    /// Its name.
+    /// Column name in the results table.
     pub name: String,
-    /// The one of the calling service comes last.
+    /// The downstream proxy is last.
     proxies: Vec<Proxy>,
-    /// Where it reaches the services.
+    /// Local upstream listener address for each service.
     services: Vec<String>,
     folder: PathBuf,
 }
@@ -52,7 +53,7 @@ impl Drop for Contender {
     }
 }
 
-/// Serves requests without end: `/5` is answered with five bytes.
+/// Runs the upstream service. The path gives the body size: `/5` returns five bytes.
 async fn serve(listener: TcpListener) {
     while let Ok((stream, _)) = listener.accept().await {
         tokio::spawn(answer(stream));
@@ -78,7 +79,7 @@ async fn answer(mut stream: TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// An agent of the mesh whose services are at its address.
+/// A mesh-enabled agent and the upstream services on its address.
 pub struct Mesh {
     agent: Server,
     /// Ports of the services.
@@ -86,7 +87,7 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// Starts an agent of a binary, and the services.
+    /// Starts an agent and the upstream services.
     pub async fn start(name: &str, binary: &str, number: usize) -> Result<Mesh, String> {
         let address = format!("127.{}.{}.{}", 229, std::process::id() % 250, number + 1);
         let args = ["-server", "-bootstrap-expect=1", "-hcl=connect { enabled = true }"];
@@ -108,12 +109,12 @@ impl Mesh {
         Ok(Contender { name: name.to_owned(), proxies: Vec::new(), services: Vec::new(), folder })
     }
 
-    /// Where a proxy of a contender listens: that of a service, or that of the caller for a service.
+    /// Returns the listener address for service `number`, counting ports from `first`.
     fn place(&self, first: u16, number: usize) -> String {
         format!("{}:{}", self.agent.address, first + number as u16)
     }
 
-    /// Starts the built-in proxies of the agent's binary. That of the reference passes on HTTP without looking into it.
+    /// Starts the built-in proxies of the agent's binary. Consul's proxies HTTP at L4 only.
     pub async fn own(&self) -> Result<Contender, String> {
         let mut contender = self.contender(&self.agent.name)?;
         let start = |contender: &mut Contender, args: &[String]| {
@@ -137,7 +138,7 @@ impl Mesh {
         Ok(contender)
     }
 
-    /// Starts Envoys with the certificates of the agent and nobody who tells them anything.
+    /// Starts Envoys with static configuration (no xDS) and certificates from the agent.
     pub async fn envoys(&self, binary: &str) -> Result<Contender, String> {
         let mut contender = self.contender(ENVOY)?;
         let read = |path: &str| -> Result<Value, String> {
@@ -200,7 +201,7 @@ fn socket(place: &str) -> Value {
     json!({ "socket_address": { "address": address, "port_value": port.parse::<u16>().unwrap_or(0) } })
 }
 
-/// A listener of Envoy that leads to the cluster of the same name.
+/// Builds an Envoy listener that routes to the cluster of the same name.
 fn listener(place: &str, name: &str, is_http: bool, tls: Option<Value>) -> Value {
     let kind = |name: &str| format!("type.googleapis.com/envoy.extensions.filters.{name}");
     let router = json!({ "name": "router", "typed_config": { "@type": kind("http.router.v3.Router") } });
@@ -215,7 +216,7 @@ fn listener(place: &str, name: &str, is_http: bool, tls: Option<Value>) -> Value
     json!({ "name": name, "address": socket(place), "filter_chains": [chain] })
 }
 
-/// A cluster of Envoy with one instance.
+/// Builds an Envoy cluster with one endpoint.
 fn cluster(name: &str, place: &str, tls: Option<Value>) -> Value {
     let endpoint = json!({ "endpoint": { "address": socket(place) } });
     let mut cluster = json!({ "name": name, "type": "STATIC", "connect_timeout": "5s",
@@ -226,14 +227,14 @@ fn cluster(name: &str, place: &str, tls: Option<Value>) -> Value {
 }
 
 impl Contender {
-    /// Waits until the services answer.
+    /// Waits until every service responds through the proxies.
     async fn wait(&self) -> Result<(), String> {
         let started = Instant::now();
         for service in &self.services {
             while !is_answered(service).await {
                 if started.elapsed() > Duration::from_secs(60) {
                     let log = std::fs::read_to_string(self.folder.join("log")).unwrap_or_default();
-                    return Err(format!("{}: nobody at {service} within 60 s:\n{log}", self.name));
+                    return Err(format!("{}: no response from {service} within 60 s:\n{log}", self.name));
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -245,18 +246,18 @@ impl Contender {
         self.proxies.iter().map(|proxy| cpu_seconds(proxy.0.id())).sum()
     }
 
-    /// Memory of the proxy in front of the first service.
+    /// Returns the RSS of the first service's proxy.
     pub fn rss(&self, what: &str) -> Figure {
         Figure::small(&format!("sidecar, RSS {what}"), rss_mib(self.proxies[0].0.id()), "MiB")
     }
 
-    /// Rates, and what each piece costs both proxies together.
+    /// Measures throughput and the combined per-request CPU time of the proxies.
     pub async fn load(&self, time: Duration) -> Vec<Figure> {
         let mut figures = Vec::new();
         let new = fresh(self.services[0].clone(), time);
         figures.extend(measured_by(|| self.cpu(), "proxy CPU", "tcp, new connections", new).await);
         for (kind, service) in ["tcp", "HTTP"].iter().zip(&self.services) {
-            for (what, length) in [("short requests", 64), ("answers of 1 MiB", LONG)] {
+            for (what, length) in [("short requests", 64), ("1 MiB responses", LONG)] {
                 let request = load::request("GET", &format!("/{length}"), b"");
                 let load = load::http(service, CLIENTS, time, move |_, _| request.clone());
                 figures.extend(measured_by(|| self.cpu(), "proxy CPU", &format!("{kind}, {what}"), load).await);
@@ -265,7 +266,7 @@ impl Contender {
         figures
     }
 
-    /// Memory while many clients have connections.
+    /// Measures memory with many open connections.
     pub async fn crowd(&self) -> Result<Figure, String> {
         let mut open = Vec::with_capacity(OPEN);
         for _ in 0..OPEN {
@@ -283,7 +284,7 @@ async fn is_answered(service: &str) -> bool {
     exchange.is_ok_and(|(status, _)| status == 200)
 }
 
-/// A new connection for each request.
+/// Generates load with a new connection for each request.
 async fn fresh(service: String, time: Duration) -> Outcome {
     let deadline = Instant::now() + time;
     let client = |_| {

@@ -1,4 +1,5 @@
-//! The servers under comparison: start, readiness, memory and CPU as the kernel accounts them.
+//! Starts the servers under test, waits for readiness, and reads their memory and CPU use from the
+//! kernel.
 
 use nix::sys::signal::{Signal, kill};
 use nix::time::{clock_getcpuclockid, clock_gettime};
@@ -12,17 +13,17 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A server process with a data directory of its own; ended when dropped.
+/// A server process with its own data directory. It is stopped on drop.
 pub struct Server {
-    /// Name in the table.
+    /// Column name in the results table.
     pub name: String,
-    /// Its loopback address.
+    /// The loopback address that the server binds.
     pub address: String,
     /// `ip:port` of HTTP.
     pub http: String,
     /// `ip:port` of HTTPS.
     pub https: String,
-    /// A TLS client that trusts it.
+    /// TLS client configuration that trusts the server's certificate.
     pub tls: Arc<ClientConfig>,
     /// `ip:port` of DNS.
     pub dns: String,
@@ -32,14 +33,14 @@ pub struct Server {
     command: Vec<String>,
     child: Child,
     dir: PathBuf,
-    /// Secret of the requests of [`Server::call`].
+    /// ACL token sent by [`Server::call`].
     token: &'static str,
 }
 
-/// Servers whose name ends with this run with access control.
+/// Name suffix that enables ACLs for a server.
 const WITH_ACL: &str = "+acl";
 
-/// Configuration that both get: quick elections, room for 5,000 watchers.
+/// Configuration for every server: fast elections, and connection limits that allow 5,000 watchers.
 const CONFIG: &str = r#"
 performance { raft_multiplier = 1 }
 retry_interval = "200ms"
@@ -47,22 +48,23 @@ limits { http_max_conns_per_client = 8000 rpc_max_conns_per_client = 8000 }
 disable_update_check = true
 "#;
 
-/// What a server with access control gets besides: everything is refused that no rule allows. The old name of the first token
-/// is known to all versions.
+/// Extra configuration for servers with ACLs: default deny. It uses the deprecated `master` key,
+/// which all versions accept.
 const ACL: &str = r#"
 acl { enabled = true default_policy = "deny" tokens { master = "SECRET" } }
 "#;
 
-/// The first token of a server with access control.
+/// The initial management token.
 const MANAGEMENT: &str = "5a1f8c53-0c1d-4b0b-9d7e-3e1f0c2b7a11";
 
-/// What the requests of the load may do there: enough, and not everything, so that every row is looked at.
+/// ACL policy for the load. The deny rules force the server to check every result row.
 const RULES: &str = r#"key_prefix "" { policy = "write" } key "not/this" { policy = "deny" }
 service_prefix "" { policy = "write" } service "not-this" { policy = "deny" }
 node_prefix "" { policy = "write" } node "not-this" { policy = "deny" }
 agent_prefix "" { policy = "read" } session_prefix "" { policy = "write" }"#;
 
-/// Makes a certificate for HTTPS with its configuration; the client that trusts it. Both servers know the old keys.
+/// Writes a self-signed certificate and HTTPS configuration, and returns a client configuration
+/// that trusts it. Uses the deprecated top-level TLS keys, which both programs accept.
 fn certificate(dir: &Path) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {
     let made = rcgen::generate_simple_self_signed(vec!["bench".to_owned()])?;
     let (cert, key) = (dir.join("cert.pem"), dir.join("key.pem"));
@@ -81,7 +83,7 @@ fn certificate(dir: &Path) -> Result<Arc<ClientConfig>, Box<dyn std::error::Erro
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// Starts a program that writes its log to a file of this folder.
+/// Starts a program with its output redirected to the file `log` in `dir`.
 pub fn run(binary: &str, command: &[String], dir: &Path) -> Result<Child, String> {
     let log = fs::File::options().create(true).append(true).open(dir.join("log")).map_err(|error| error.to_string())?;
     Command::new(binary)
@@ -90,11 +92,12 @@ pub fn run(binary: &str, command: &[String], dir: &Path) -> Result<Child, String
         .stdout(log.try_clone().map_err(|error| error.to_string())?)
         .stderr(log)
         .spawn()
-        .map_err(|error| format!("cannot start {binary}: {error}"))
+        .map_err(|error| format!("failed to start {binary}: {error}"))
 }
 
 impl Server {
-    /// Starts `binary` as a cluster of one on its own loopback address and waits for the first write.
+    /// Starts `binary` as a single-server cluster on its own loopback address and waits for the
+    /// first write.
     pub fn start(name: &str, binary: &str, number: usize) -> Result<Server, String> {
         let address = format!("127.{}.{}.{}", 220, std::process::id() % 250, number + 1);
         let mut server = Server::spawn(name, binary, &address, &["-server", "-bootstrap-expect=1"])?;
@@ -105,11 +108,11 @@ impl Server {
         Ok(server)
     }
 
-    /// Gives requests without a token a token with the rules of the load.
+    /// Sets the agent's default token to one with the [`RULES`] policy.
     fn grant(&self) -> Result<(), String> {
         let field = |body: &[u8], name: &str| {
             let document: serde_json::Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
-            document[name].as_str().map(str::to_owned).ok_or_else(|| format!("there is no {name}"))
+            document[name].as_str().map(str::to_owned).ok_or_else(|| format!("the response has no {name} field"))
         };
         let policy = serde_json::json!({ "Name": "load", "Rules": RULES }).to_string();
         self.must("PUT", "/v1/acl/policy", policy.as_bytes())?;
@@ -118,7 +121,7 @@ impl Server {
         self.must("PUT", "/v1/agent/token/default", secret.as_bytes()).map(drop)
     }
 
-    /// Starts an agent on an address without waiting for anything.
+    /// Starts an agent on `address` without waiting for it to be ready.
     pub fn spawn(name: &str, binary: &str, address: &str, args: &[&str]) -> Result<Server, String> {
         let dir = std::env::temp_dir().join(format!("compare-{address}"));
         let _ = fs::remove_dir_all(&dir);
@@ -154,36 +157,36 @@ impl Server {
         })
     }
 
-    /// Waits until a write is acknowledged; how long that took.
+    /// Waits until a write is acknowledged and returns the time taken.
     pub fn wait_write(&mut self) -> Result<Duration, String> {
         let started = Instant::now();
         while self.call("PUT", "/v1/kv/first", b"1").is_none_or(|(status, body)| status != 200 || body != b"true") {
             if let Ok(Some(status)) = self.child.try_wait() {
                 let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
-                return Err(format!("{} ended with {status}:\n{log}", self.binary));
+                return Err(format!("{} exited with {status}:\n{log}", self.binary));
             }
             if started.elapsed() > Duration::from_secs(60) {
-                return Err(format!("{} took no write within 60 s", self.binary));
+                return Err(format!("{} accepted no write within 60 s", self.binary));
             }
             std::thread::sleep(Duration::from_millis(2));
         }
         Ok(started.elapsed())
     }
 
-    /// Ends it as a crash would.
+    /// Kills the process to simulate a crash.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Starts it again with what it had.
+    /// Restarts the process with its existing data directory.
     pub fn restart(&mut self) -> Result<(), String> {
         self.kill();
         self.child = run(&self.binary, &self.command, &self.dir)?;
         Ok(())
     }
 
-    /// One plain request; `None` when the connection fails.
+    /// Sends one HTTP request and returns the status and body, or `None` if the connection fails.
     pub fn call(&self, method: &str, target: &str, body: &[u8]) -> Option<(u16, Vec<u8>)> {
         let answer = self.answer(method, target, body)?;
         let split = answer.windows(4).position(|window| window == b"\r\n\r\n")?;
@@ -191,7 +194,7 @@ impl Server {
         Some((status, answer[split + 4..].to_vec()))
     }
 
-    /// The whole answer to a request, with its head.
+    /// Sends one HTTP request and returns the raw response, including headers.
     pub fn answer(&self, method: &str, target: &str, body: &[u8]) -> Option<Vec<u8>> {
         let mut stream = TcpStream::connect(&self.http).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(120))).ok()?;
@@ -207,70 +210,71 @@ impl Server {
         Some(answer)
     }
 
-    /// A request that must answer 200.
+    /// Sends a request and returns an error unless the status is 200.
     pub fn must(&self, method: &str, target: &str, body: &[u8]) -> Result<Vec<u8>, String> {
         match self.call(method, target, body) {
             Some((200, body)) => Ok(body),
             Some((status, body)) => {
                 Err(format!("{}: {method} {target}: {status} {}", self.name, String::from_utf8_lossy(&body)))
             }
-            None => Err(format!("{}: {method} {target}: no answer", self.name)),
+            None => Err(format!("{}: {method} {target}: no response", self.name)),
         }
     }
 
-    /// The program.
+    /// Returns the path of the binary.
     pub fn binary(&self) -> &str {
         &self.binary
     }
 
-    /// Id of its process.
+    /// Returns the process ID.
     pub fn process(&self) -> u32 {
         self.child.id()
     }
 
-    /// Resident memory, MiB.
+    /// Returns the RSS in MiB.
     pub fn rss_mib(&self) -> f64 {
         rss_mib(self.child.id())
     }
 
-    /// CPU time used so far, user and system, seconds.
+    /// Returns the user and system CPU time used so far, in seconds.
     pub fn cpu_seconds(&self) -> f64 {
         cpu_seconds(self.child.id())
     }
 }
 
-/// Resident memory of a process, MiB.
+/// Returns the RSS of a process in MiB.
 pub fn rss_mib(process: u32) -> f64 {
     status(Path::new(&format!("/proc/{process}")), "VmRSS:").unwrap_or(0.0) / 1024.0
 }
 
-/// How often the threads that a process has now have gone to sleep: for a client, for the disk, for each other.
+/// Returns the number of voluntary context switches across a process's live threads.
 pub fn sleeps(process: u32) -> f64 {
     let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     threads.filter_map(|thread| status(&thread.path(), "voluntary_ctxt_switches:")).sum()
 }
 
-/// A figure of a process or a thread, by its folder in `/proc`.
+/// Reads a numeric field from the `status` file in a `/proc` directory.
 fn status(dir: &Path, name: &str) -> Option<f64> {
     let status = fs::read_to_string(dir.join("status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
-/// CPU time that a process has used so far, user and system, seconds.
+/// Returns the user and system CPU time that a process has used, in seconds.
 pub fn cpu_seconds(process: u32) -> f64 {
-    // its own clock counts nanoseconds, /proc hundredths of a second
+    // The CPU clock has nanosecond resolution; /proc only has 10 ms.
     let used = clock_getcpuclockid(Pid::from_raw(process as i32)).and_then(clock_gettime);
     used.map_or(0.0, |used| Duration::from(used).as_secs_f64())
 }
 
-/// Time that a process has to end by itself: a client agent says goodbye first.
+/// Grace period after SIGTERM. A client agent needs it to leave the cluster.
 const STOP: Duration = Duration::from_secs(10);
 
-/// Ends a process as a service manager would. A program that is trained (`packaging/train`) writes down what it has run when it ends by itself.
+/// Stops a process with SIGTERM, then SIGKILL. A PGO-instrumented binary (`packaging/train`) writes
+/// its profile only on a clean exit.
 pub fn stop(child: &mut Child) {
     let asked = Instant::now();
     let runs = |child: &mut Child| matches!(child.try_wait(), Ok(None));
-    // the id of one that has ended may be another's by now
+    // Check first: the PID of an exited process may have been reused.
     if runs(child) && kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).is_ok() {
         while runs(child) && asked.elapsed() < STOP {
             std::thread::sleep(Duration::from_millis(5));

@@ -1,11 +1,11 @@
-//! What is compared: one function a row group, each against one running server.
+//! Benchmark scenarios. Each function runs against one server and produces a group of table rows.
 
 use crate::load::{self, Outcome};
 use crate::process::Server;
 use crate::watchers::{Crowd, Over, Subject};
 use std::time::{Duration, Instant};
 
-/// How a figure is better.
+/// Whether higher or lower values are better.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Better {
     /// Requests per second.
@@ -14,22 +14,22 @@ pub enum Better {
     Lower,
 }
 
-/// One figure of one server.
+/// One measured value for one server.
 pub struct Figure {
-    /// Row of the table.
+    /// Row label.
     pub row: String,
-    /// Value.
+    /// The measured value.
     pub value: f64,
-    /// Unit.
+    /// Unit shown after the value.
     pub unit: &'static str,
-    /// Direction.
+    /// Which direction is better.
     pub better: Better,
-    /// p50 and p99 where there are latencies, or failures.
+    /// Latency percentiles and failure count, if any.
     pub remark: String,
 }
 
 impl Figure {
-    /// A rate of requests.
+    /// Creates a throughput measurement.
     pub fn rate(row: &str, outcome: &Outcome) -> Figure {
         let failed = if outcome.failures > 0 { format!(" failed {}", outcome.failures) } else { String::new() };
         let remark = format!(
@@ -40,7 +40,7 @@ impl Figure {
         Figure { row: row.to_owned(), value: outcome.per_second, unit: "/s", better: Better::Higher, remark }
     }
 
-    /// A figure that should be small.
+    /// Creates a measurement for which lower is better.
     pub fn small(row: &str, value: f64, unit: &'static str) -> Figure {
         Figure { row: row.to_owned(), value, unit, better: Better::Lower, remark: String::new() }
     }
@@ -49,22 +49,23 @@ impl Figure {
 /// Result of a scenario.
 pub type Figures = Result<Vec<Figure>, String>;
 
-/// Value of the KV rows.
+/// The value stored in the KV benchmarks.
 pub const VALUE: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-/// Whose CPU time one request costs.
+/// Row label for per-request server CPU time.
 pub const SERVER_CPU: &str = "server CPU";
 
-/// How a service of three instances is asked for.
+/// Health query for a service with three instances.
 pub const HEALTH: &str = "/v1/health/service/three?passing";
 pub const DNS_NAME: &str = "three.service.consul";
 
-/// Runs a load: its rate, and what one request costs the server, which does not depend on what the load generator takes.
+/// Runs a load and returns its throughput and the server's CPU time per request. The latter is
+/// independent of the load generator's CPU use.
 async fn measured(server: &Server, row: &str, load: impl Future<Output = Outcome>) -> [Figure; 2] {
     measured_by(|| server.cpu_seconds(), SERVER_CPU, row, load).await
 }
 
-/// [`measured`] by a clock of the CPU time that counts.
+/// Runs [`measured`] with a custom CPU clock.
 pub async fn measured_by(
     cpu: impl Fn() -> f64,
     whose: &str,
@@ -77,7 +78,8 @@ pub async fn measured_by(
     [Figure::rate(row, &outcome), Figure::small(&format!("{row}: {whose} each"), each, "µs")]
 }
 
-/// The registration of a passing instance of a service on a node of its own, whose check has said `output`.
+/// Returns a catalog registration for a passing instance on its own node, with the given check
+/// output.
 fn instance(service: &str, number: usize, output: &str) -> String {
     format!(
         r#"{{"Node":"n-{service}-{number}","Address":"127.1.{}.{}","Service":{{"Service":"{service}","ID":"{service}-{number}","Port":80,"Tags":["primary","v1"]}},"Check":{{"CheckID":"{service}-{number}","Name":"alive","Status":"passing","ServiceID":"{service}-{number}","Output":"{output}"}}}}"#,
@@ -94,7 +96,7 @@ pub fn register(server: &Server, service: &str, count: usize) -> Result<(), Stri
     Ok(())
 }
 
-/// Rows that both servers need before the reads.
+/// Writes the data that the read benchmarks need.
 pub fn prepare(server: &Server) -> Result<(), String> {
     register(server, "three", 3)?;
     register(server, "hundred", 100)?;
@@ -104,17 +106,17 @@ pub fn prepare(server: &Server) -> Result<(), String> {
     Ok(())
 }
 
-/// A value that its key has not had before: a write that changes nothing costs less.
+/// Returns a unique value, because a write that changes nothing is cheaper.
 pub fn new_value() -> Vec<u8> {
     [&rand::random::<u64>().to_be_bytes(), &VALUE[8..]].concat()
 }
 
-/// The write of a connection at one of its turns.
+/// Builds the KV write for a connection and iteration.
 pub fn put_request(connection: usize, turn: u64) -> Vec<u8> {
     load::request("PUT", &format!("/v1/kv/write/{connection}/{}", turn % 1000), &new_value())
 }
 
-/// The reads of a connection at its turns, of a thousand keys.
+/// Returns a request builder for KV reads spread over 1,000 keys.
 pub fn get_requests(query: &str) -> impl Fn(usize, u64) -> Vec<u8> {
     move |connection, turn| {
         let key = (connection as u64 * 31 + turn) % 1000;
@@ -122,7 +124,7 @@ pub fn get_requests(query: &str) -> impl Fn(usize, u64) -> Vec<u8> {
     }
 }
 
-/// KV writes at three widths.
+/// Measures KV writes at three concurrency levels.
 pub async fn put(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
     for connections in [1, 64, 256] {
@@ -132,14 +134,14 @@ pub async fn put(server: &Server, time: Duration) -> Figures {
     Ok(figures)
 }
 
-/// KV reads in the three modes.
+/// Measures KV reads in the three consistency modes.
 pub async fn get(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
     for (mode, query) in [("default", ""), ("stale", "?stale"), ("consistent", "?consistent")] {
         let load = load::http(&server.http, 64, time, get_requests(query));
         figures.extend(measured(server, &format!("KV get {mode}, 64 connections"), load).await);
     }
-    // no request is like another, so no answer can be given again
+    // Unique requests, so that no response can be cached.
     let load = load::http(&server.http, 64, time, |connection, turn| {
         get_requests(&format!("?once={}", rand::random::<u64>()))(connection, turn)
     });
@@ -149,7 +151,7 @@ pub async fn get(server: &Server, time: Duration) -> Figures {
     Ok(figures)
 }
 
-/// Health queries.
+/// Measures health and catalog queries.
 pub async fn health(server: &Server, time: Duration) -> Figures {
     let rows = [
         ("health ?passing, 3 instances", HEALTH),
@@ -165,7 +167,7 @@ pub async fn health(server: &Server, time: Duration) -> Figures {
     Ok(figures)
 }
 
-/// A write, and then a read of what it has changed: no answer that was kept is of use.
+/// Alternates writes with reads of the changed data, which defeats result caching.
 pub async fn changes(server: &Server, time: Duration) -> Figures {
     let key = || load::request("PUT", "/v1/kv/read/0", &new_value());
     let check = || {
@@ -185,7 +187,7 @@ pub async fn changes(server: &Server, time: Duration) -> Figures {
     Ok(figures)
 }
 
-/// DNS questions.
+/// Measures DNS queries.
 pub async fn dns(server: &Server, time: Duration) -> Figures {
     let mut figures = Vec::new();
     for (row, kind) in [("DNS A over UDP", 1), ("DNS SRV over UDP", 33)] {
@@ -195,7 +197,7 @@ pub async fn dns(server: &Server, time: Duration) -> Figures {
     Ok(figures)
 }
 
-/// A store of a million keys: load, memory, save and restore.
+/// Measures load time, memory, and snapshot save and restore with `keys` keys.
 pub async fn million(server: &Server, keys: usize) -> Figures {
     let before = server.rss_mib();
     let started = Instant::now();
@@ -226,30 +228,30 @@ pub async fn million(server: &Server, keys: usize) -> Figures {
     ])
 }
 
-/// Takes a snapshot; how long that took, seconds.
+/// Saves a snapshot. Returns the time taken in seconds and the archive.
 fn save(server: &Server) -> Result<(f64, Vec<u8>), String> {
     let started = Instant::now();
     let archive = server.must("GET", "/v1/snapshot", b"")?;
     Ok((started.elapsed().as_secs_f64(), dechunk(archive)))
 }
 
-/// Puts a snapshot back; how long that took, seconds.
+/// Restores a snapshot and returns the time taken in seconds.
 fn restore(server: &Server, archive: &[u8]) -> Result<f64, String> {
     let started = Instant::now();
     server.must("PUT", "/v1/snapshot", archive)?;
     Ok(started.elapsed().as_secs_f64())
 }
 
-/// Instances for each node, as in the largest catalog that anybody has published figures for: 172,000 on 10,000 nodes.
+/// Matches the largest catalog with published benchmarks: 172,000 instances on 10,000 nodes.
 const INSTANCES_PER_NODE: f64 = 17.2;
 
-/// Instances of each service there.
+/// Instances per service in the large catalog.
 const INSTANCES_PER_SERVICE: usize = 100;
 
-/// Those who follow one service there.
+/// Number of watchers of one service in the large catalog.
 const FOLLOWERS: usize = 1000;
 
-/// A large catalog: what it takes to fill, follow, save and start it.
+/// Measures registration, watches, snapshots and restart with a large catalog.
 pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
     let before = server.rss_mib();
     let instances = (nodes as f64 * INSTANCES_PER_NODE) as usize;
@@ -272,7 +274,7 @@ pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
     let watched =
         Crowd { count: FOLLOWERS, of: Subject::Service("app-0", "node-0"), over: Over::Http }.watch(server).await?;
     let (saved, archive) = save(server)?;
-    // before the restore: a start would read both, the snapshot and what replaced it
+    // Restart before restoring. Otherwise startup would read both the snapshot and its replacement.
     server.restart()?;
     let restarted = server.wait_write()?;
     let restored = restore(server, &archive)?;
@@ -280,14 +282,14 @@ pub async fn catalog(server: &mut Server, nodes: usize) -> Figures {
     Ok(vec![
         Figure::small(&row("all registered"), filled, "s"),
         Figure::small(&row("RSS grown by"), rss - before, "MiB"),
-        watched.time(&row(&format!("{FOLLOWERS} know a change"))),
+        watched.time(&row(&format!("{FOLLOWERS} watchers notified"))),
         Figure::small(&row("snapshot save"), saved, "s"),
         Figure::small(&row("killed to next write"), restarted.as_secs_f64(), "s"),
         Figure::small(&row("snapshot restore"), restored, "s"),
     ])
 }
 
-/// Takes the chunk frames out of a body that was read raw; a gzip archive starts with 1f 8b.
+/// Decodes a chunked body. A body that starts with the gzip magic (1f 8b) is returned unchanged.
 fn dechunk(body: Vec<u8>) -> Vec<u8> {
     if body.starts_with(&[0x1f, 0x8b]) {
         return body;

@@ -1,4 +1,5 @@
-//! Many who wait for one change: what they take of a server while they wait, when they are told, and after they have left.
+//! Blocking query benchmarks: the cost of many watchers while they wait, when a change wakes them,
+//! and after they disconnect.
 
 use crate::grpc::{self, Failure};
 use crate::load::{self, Connection};
@@ -12,32 +13,33 @@ use std::any::Any;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// Queries of one HTTP/2 connection: as many as servers allow.
+/// Streams per HTTP/2 connection, which is the servers' limit.
 const STREAMS: usize = 250;
 
-/// Who has no answer so long after the change counts as failed.
+/// A watcher without a response this long after the change counts as failed.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// When the memory of a server is looked at after all have left.
+/// Delay between the last disconnect and the final memory measurement.
 const AFTERWARDS: Duration = Duration::from_secs(60);
 
 /// How watchers are connected.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Over {
-    /// A connection each.
+    /// One connection per watcher.
     Http,
-    /// A connection with TLS each.
+    /// One TLS connection per watcher.
     Https,
-    /// A stream each of connections with TLS and HTTP/2, as clients in Go have them. That needs few open files.
+    /// One HTTP/2 stream per watcher over shared TLS connections, like Go clients. Needs few file
+    /// descriptors.
     Streams,
 }
 
-/// What they wait for.
+/// The data being watched.
 #[derive(Clone, Copy)]
 pub enum Subject<'a> {
     /// The same key.
     Key,
-    /// Each for a key of its own; all are deleted at once.
+    /// One key per watcher. All keys are deleted in one write.
     OwnKeys,
     /// A service, by its name and the node of its first instance.
     Service(&'a str, &'a str),
@@ -47,7 +49,7 @@ pub enum Subject<'a> {
 pub const SERVICE: Subject = Subject::Service("watched", "n-watched-0");
 
 impl Subject<'_> {
-    /// What watcher number so many asks for.
+    /// Returns the URL prefix for watcher `number`.
     fn target(self, number: usize) -> String {
         match self {
             Subject::Key => "/v1/kv/watched/0?".to_owned(),
@@ -80,34 +82,35 @@ impl Subject<'_> {
     }
 }
 
-/// Watchers that are all alike.
+/// A group of identical watchers.
 #[derive(Clone, Copy)]
 pub struct Crowd<'a> {
-    /// How many.
+    /// Number of watchers.
     pub count: usize,
-    /// What they wait for.
+    /// The data they watch.
     pub of: Subject<'a>,
     /// How they are connected.
     pub over: Over,
 }
 
-/// One who waits. It gives the time of its answer, and its connection: closing that is no part of what is measured.
+/// A watcher task. It returns the time of its response and its connection, so that closing the
+/// connection is not measured.
 pub type Watcher = JoinHandle<Result<(Instant, Box<dyn Any + Send>), Failure>>;
 
-/// What a change cost that many had waited for.
+/// The cost of notifying many watchers of one change.
 pub struct Watched {
-    /// From the change to the last answer.
+    /// Time from the change to the last response.
     time: Duration,
-    /// How many got none, or another.
+    /// Number of watchers with a missing or unexpected response.
     failed: usize,
     /// CPU time of the server, seconds.
     cpu: f64,
-    /// Memory of the server while they waited, and when all had their answers, MiB.
+    /// Server RSS in MiB, while the watchers waited and after all were notified.
     rss: [f64; 2],
 }
 
 impl Watched {
-    /// Lets a server come to rest, makes a change, and waits for all.
+    /// Waits for the server to go idle, applies the change, and waits for all watchers.
     pub async fn measure(
         process: u32,
         watchers: Vec<Watcher>,
@@ -136,18 +139,18 @@ impl Watched {
         Ok(Watched { time: last - changed, failed: count - connections.len(), cpu, rss })
     }
 
-    /// Its rows, for a server that had `before` MiB without them.
+    /// Returns the table rows. `before` is the server's RSS in MiB without watchers.
     pub fn rows(&self, crowd: Crowd, before: f64) -> Vec<Figure> {
         let row = |what: &str| crowd.row(what);
         vec![
-            self.time(&row("all answered")),
+            self.time(&row("all notified")),
             Figure::small(&row("server CPU of the change"), self.cpu * 1e3, "ms"),
             Figure::small(&row("RSS each"), (self.rss[0] - before) * 1024.0 / crowd.count as f64, "KiB"),
-            Figure::small(&row("RSS when answered"), self.rss[1], "MiB"),
+            Figure::small(&row("RSS when notified"), self.rss[1], "MiB"),
         ]
     }
 
-    /// The time as a row.
+    /// Returns the notification time as a table row.
     pub fn time(&self, row: &str) -> Figure {
         let mut time = Figure::small(row, self.time.as_secs_f64() * 1e3, "ms");
         if self.failed > 0 {
@@ -172,7 +175,8 @@ impl Crowd<'_> {
         format!("{} watchers of {of}{over}, {what}", self.count)
     }
 
-    /// Its rows at a server that has done nothing else: memory that is free from before would hide theirs.
+    /// Runs the benchmark. Use a fresh server, because previously freed memory would hide the
+    /// watchers' memory use.
     pub async fn figures(self, server: &Server) -> Figures {
         self.of.make(server, self.count).await?;
         let before = server.rss_mib();
@@ -183,7 +187,7 @@ impl Crowd<'_> {
         Ok(rows)
     }
 
-    /// Memory of a server before they came, and a minute after they have left.
+    /// Measures server memory before the watchers connect and a minute after they disconnect.
     pub async fn left_behind(self, server: &Server) -> Figures {
         let before = Figure::small(&self.row("RSS before"), server.rss_mib(), "MiB");
         self.figures(server).await?;
@@ -191,14 +195,14 @@ impl Crowd<'_> {
         Ok(vec![before, Figure::small(&self.row("RSS a minute after"), server.rss_mib(), "MiB")])
     }
 
-    /// Lets them wait for what is there already, and changes it.
+    /// Starts the watchers on existing data, then changes it.
     pub async fn watch(self, server: &Server) -> Result<Watched, String> {
         let watchers = self.begin(server).await.map_err(|error| format!("{}: {error}", server.name))?;
         Watched::measure(server.process(), watchers, async { self.of.change(server).map(drop) }).await
     }
 
     async fn begin(self, server: &Server) -> Result<Vec<Watcher>, Failure> {
-        // of the newest write, and so of nothing that has changed since
+        // Block on the index of the latest write, so that no query returns early.
         let mut first = Connection::open(&server.http).await?;
         first.exchange(&load::request("PUT", "/v1/kv/first", &new_value())).await?;
         let (_, index) = first.exchange(&load::request("GET", "/v1/kv/first", b"")).await?;
@@ -221,13 +225,13 @@ impl Crowd<'_> {
     }
 }
 
-/// A watcher with a connection of its own.
+/// Spawns a watcher with its own connection.
 fn alone(mut connection: Connection, target: &str) -> Watcher {
     let request = load::request("GET", target, b"");
     tokio::spawn(async move { answered(connection.exchange(&request).await?.0, connection) })
 }
 
-/// Watchers that share a connection.
+/// Spawns watchers that share one HTTP/2 connection.
 async fn together(
     server: &Server,
     connection: Connection,
