@@ -1,7 +1,8 @@
-# Three servers, an agent for the services of this host, and a registrator that tells the agent of containers with
-# published ports. docker compose -f packaging/compose.yml up
+# Three servers, a client agent for this host, and Registrator, which registers containers that have
+# published ports.
+# Start with: docker compose -f packaging/compose.yml up
 #
-# For a try-out: gossip, calls and HTTP are not encrypted. docs/security.md tells what a real cluster needs.
+# For evaluation only: gossip, RPC and HTTP are unencrypted. See docs/security.md for production.
 x-server: &server
   image: tribune
   networks: [tribune]
@@ -29,7 +30,7 @@ services:
     command: [agent, -node=server-3]
     volumes: ["server-3:/consul/data"]
 
-  # what programs on this host ask: HTTP on 8500, DNS on 8600
+  # Client agent for programs on this host: HTTP on 8500, DNS on 8600.
   agent:
     image: tribune
     command: [agent, -node=host]
@@ -44,7 +45,7 @@ services:
     depends_on: [server-1, server-2, server-3]
     restart: unless-stopped
 
-  # registers every container with a published port, deregisters it when it stops; it speaks the HTTP API of the agent
+  # Registers and deregisters containers with published ports through the agent's HTTP API.
   registrator:
     image: gliderlabs/registrator:latest
     command: [-cleanup, -internal, "consul://agent:8500"]
@@ -55,7 +56,7 @@ services:
         condition: service_healthy
     restart: unless-stopped
 
-  # an example: it appears as redis.service.consul
+  # Example service, available as redis.service.consul.
   redis:
     image: redis:7
     networks: [tribune]

@@ -5,7 +5,7 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
-  - name: three healthy servers raise nothing
+  - name: three healthy servers raise no alerts
     interval: 1m
     input_series:
       - { series: 'up{job="tribune",instance="a"}', values: "1x60" }
@@ -39,7 +39,7 @@ tests:
         eval_time: 60m
         exp_samples: [{ labels: "{}", value: 0 }]
 
-  - name: an agent that does not answer
+  - name: an agent stops responding
     interval: 1m
     input_series:
       - { series: 'up{job="tribune",instance="a"}', values: "1x5 0x10" }
@@ -50,10 +50,10 @@ tests:
         exp_alerts:
           - exp_labels: { job: tribune, instance: a, severity: critical }
             exp_annotations:
-              summary: "a does not answer"
-              description: "Nothing scrapes /v1/agent/metrics of this agent. systemctl status tribune; journalctl -u tribune."
+              summary: "a is not responding"
+              description: "Scraping /v1/agent/metrics fails. Check systemctl status tribune and journalctl -u tribune."
 
-  - name: nobody leads, then two do
+  - name: no leader, then two leaders
     interval: 1m
     input_series:
       - { series: 'consul_server_isLeader{job="tribune",instance="a"}', values: "1x5 0x5 1x10" }
@@ -97,7 +97,7 @@ tests:
           - exp_labels: { job: tribune, severity: critical }
             exp_annotations:
               summary: "the servers do not have the same state"
-              description: "tribune health names the server. See docs/operations.md, A replica has diverged."
+              description: "Run tribune health to identify the server. See docs/operations.md on diverged replicas."
       - { alertname: TribuneReplicaDiverged, eval_time: 15m, exp_alerts: [] }
 
   - name: a single server has no tolerance to lose
@@ -111,7 +111,7 @@ tests:
         eval_time: 20m
         exp_samples: []
 
-  - name: a slow disk, slow writes, a follower behind and silent
+  - name: a slow disk, slow writes, a lagging and unresponsive follower
     interval: 1m
     input_series:
       - { series: 'consul_raft_log_write_sum{job="tribune",instance="a"}', values: "0+6000x40" }
@@ -131,7 +131,7 @@ tests:
           - { labels: '{alertname="TribuneServerBehind",instance="b"}', value: 1 }
           - { labels: '{alertname="TribuneFollowersSilent",instance="a"}', value: 1 }
 
-  - name: an agent that servers refuse, limit or deny, and a pool that flaps
+  - name: failed, rate-limited and denied RPCs, and flapping members
     interval: 1m
     input_series:
       - { series: 'consul_client_rpc_failed{job="tribune",instance="w"}', values: "0+60x40" }
@@ -154,7 +154,7 @@ tests:
           - { labels: '{alertname="TribuneMembersFail"}', value: 1 }
           - { labels: '{alertname="TribuneRpcErrors"}', value: 1 }
 
-  - name: a certificate that ends within a week, and one that does not
+  - name: a certificate that expires within a week, and one that does not
     interval: 1m
     input_series:
       - { series: 'consul_agent_tls_cert_expiry{job="tribune",instance="w"}', values: "600000-60x40" }

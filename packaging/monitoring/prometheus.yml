@@ -1,4 +1,5 @@
-# How Prometheus scrapes agents, which need no setting for it. Each datacenter is a job of its own; the rules group by job.
+# Example scrape configuration; agents need no extra settings. Use one job per datacenter, because
+# the rules group by job.
 rule_files:
   - alerts.yml
 
@@ -14,8 +15,9 @@ scrape_configs:
     static_configs:
       - targets: ["10.0.0.1:8500", "10.0.0.2:8500", "10.0.0.3:8500"]
 
-  # Services that the catalog knows, by SRV records. The resolver of this machine must forward `consul.` (docs/dns.md).
-  # Builds of Prometheus that have consul_sd_configs can use that as well: `server: 127.0.0.1:8500`.
+  # Discovers catalog services through SRV records. The host's resolver must forward `consul.`
+  # (docs/dns.md). Prometheus builds with consul_sd_configs can use that instead, with `server:
+  # 127.0.0.1:8500`.
   - job_name: web
     dns_sd_configs:
       - names: [web.service.consul]

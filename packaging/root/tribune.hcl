@@ -1,34 +1,42 @@
-# Configuration of the Tribune agent; HCL or JSON, as Consul reads it. All .hcl and .json files of this directory are read in
-# the order of their names. Check a change with
+# Tribune agent configuration, in the same HCL or JSON format as Consul's. The agent loads all .hcl and .json files in this
+# directory in lexical order. Validate a change with
 #     tribune validate /etc/tribune.d
-# and apply it with `systemctl reload tribune` (services, checks, watches, log level, ...) or a restart (the rest).
+# and apply it with `systemctl reload tribune` (services, checks, watches, log level, ...) or a restart (everything else).
 #
-# As shipped: one server that keeps its data and speaks to this machine alone.
+# The defaults run a single persistent server that listens only on loopback. Start it with
 #     systemctl enable --now tribune
 
 datacenter = "dc1"
 data_dir = "/var/lib/tribune"
 
-# This agent is a server, and the cluster is complete with it. Three servers: `bootstrap_expect = 3` on each, with retry_join
-# below. A client agent: `server = false`, no bootstrap_expect.
+# A single-server cluster. For three servers, set `bootstrap_expect = 3` and retry_join on each. For
+# a client agent, set `server = false` and remove bootstrap_expect.
 server = true
 bootstrap_expect = 1
 
-# The address that other members of the cluster reach this machine by. With a real one ({{ GetPrivateIP }} finds it) open the
-# firewall as well: `ufw allow tribune`, or `firewall-cmd --add-service=tribune`.
+# The address for cluster traffic. To use a routable one, such as {{ GetPrivateIP }}, also open the
+# firewall: `ufw allow tribune` or `firewall-cmd --add-service=tribune`.
 bind_addr = "127.0.0.1"
 
-# Where the HTTP API (8500) and DNS (8600) listen.
+# The address for the HTTP API (8500) and DNS (8600).
 client_addr = "127.0.0.1"
 
-# Members to join at the start, again and again until one answers. systemd says `active` only then.
+# The web UI, served with the HTTP API at http://127.0.0.1:8500/ui/.
+ui_config {
+  enabled = true
+}
+
+# Members to join at startup. The agent retries until one responds; only then is the unit `active`.
 #retry_join = ["server-1.example.net", "server-2.example.net", "server-3.example.net"]
 
-# The key of the gossip between members, the same on all of them: `tribune keygen`.
+# The gossip encryption key, which must be the same on all members. Generate it with `tribune
+# keygen`.
 #encrypt = "..."
 
-# Logs go to the journal. With a file the agent rotates it, and logrotate compresses and expires what was rotated.
+# Logs go to the journal. If you set a file, the agent rotates it and logrotate compresses and
+# expires old files.
 #log_file = "/var/log/tribune/"
 
-# Checks that run programs. The unit keeps them from most of the system: see /usr/share/doc/tribune/examples/systemd/ for more.
+# Script checks run in the unit's sandbox. To relax it, see
+# /usr/share/doc/tribune/examples/systemd/.
 #enable_local_script_checks = true

@@ -1,6 +1,6 @@
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
-    # after an upgrade, what runs is restarted
+    # After an upgrade, restart running units.
     if [ "$1" -ge 1 ]; then
         systemctl try-restart tribune.service 'tribune@*.service' || :
     fi

@@ -4,7 +4,7 @@
 Name: tribune-consul
 Version: %{tribune_version}
 Release: 1
-Summary: Tribune under the names of Consul
+Summary: Consul command and service aliases for Tribune
 License: MIT OR Apache-2.0
 BuildArch: noarch
 Requires: tribune >= %{tribune_version}
@@ -13,7 +13,7 @@ Provides: consul = %{tribune_version}
 
 %description
 A symbolic link /usr/bin/consul and an alias consul.service of
-tribune.service, for scripts and tools that know Consul by these names.
+tribune.service, for scripts and tools that expect Consul's names.
 
 %install
 mkdir -p %{buildroot}/usr/bin %{buildroot}/usr/lib/systemd/system
