@@ -1,5 +1,6 @@
-//! What strangers may do to an agent (`docs/limits.md`): slow and silent clients, bombs, floods. Each case is done to a
-//! running agent, which must go on answering, and each is counted.
+//! Denial-of-service attempts by untrusted clients (`docs/limits.md`): slow and idle connections,
+//! decompression bombs and floods. In each case the agent must keep serving and must count the
+//! exceeded limit.
 
 use crate::limits::{counting, exceeded};
 use crate::support::*;
@@ -17,7 +18,7 @@ fn connect(address: &str, port: u16) -> TcpStream {
     stream
 }
 
-/// The other side has closed the connection, or reset it.
+/// Returns whether the peer has closed or reset the connection.
 fn is_closed(stream: &mut TcpStream) -> bool {
     stream.set_read_timeout(Some(Duration::from_millis(1))).expect("a timeout");
     match stream.read(&mut [0; 64]) {
@@ -27,7 +28,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
     }
 }
 
-/// A key can be written and read.
+/// Asserts that a key can be written and read.
 #[track_caller]
 fn works(agent: &TestAgent) {
     agent.put_ok("/v1/kv/alive", "yes");
@@ -49,32 +50,32 @@ fn slow_headers_slow_bodies_and_readers_that_do_not_read_are_given_up() {
     let mut letters = b"GET /v1/status/leader HTTP/1.1\r\nX-Slow: ".iter().cycle();
     while !slow.is_empty() {
         assert!(start.elapsed() < PATIENCE, "{} connections are still open", slow.len());
-        let letter = [*letters.next().expect("endless")];
+        let letter = [*letters.next().expect("a cyclic iterator")];
         slow.retain_mut(|stream| stream.write_all(&letter).is_ok() && !is_closed(stream));
         assert_eq!(agent.get("/v1/status/leader").status, 200);
         std::thread::sleep(Duration::from_millis(200));
     }
     assert!(exceeded(&agent, "http.header_time") >= 50);
 
-    let answer = read_response(&mut BufReader::new(&body), false).expect("an answer");
+    let answer = read_response(&mut BufReader::new(&body), false).expect("a response");
     assert_eq!((answer.status, answer.text().as_str()), (408, "reading body: timeout"));
     assert!(exceeded(&agent, "http.body_time") >= 1);
     assert_eq!(agent.get("/v1/kv/slow").status, 404);
-    wait_until("the reader to be given up", || exceeded(&agent, "http.write_time") >= 1);
+    wait_until("the write timeout", || exceeded(&agent, "http.write_time") >= 1);
     works(&agent);
 }
 
 #[test]
 fn a_log_that_is_watched_and_not_read_drops_lines() {
     let agent = counting().start();
-    // a small buffer, so that few lines are on their way
+    // Use a small receive buffer so that few lines are in flight.
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
     socket.set_recv_buffer_size(4096).expect("a size");
     let address: std::net::SocketAddr = agent.http_address().parse().expect("an address");
     socket.connect(&address.into()).expect("a connection");
     let mut watcher = TcpStream::from(socket);
     watcher.write_all(b"GET /v1/agent/monitor?loglevel=debug HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
-    // every request is a line of the log
+    // Every request produces a log line.
     let talk = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n".repeat(200);
     let mut speaker = connect(&agent.address, 8500);
     let mut reader = BufReader::new(speaker.try_clone().expect("a handle"));
@@ -82,7 +83,7 @@ fn a_log_that_is_watched_and_not_read_drops_lines() {
         for _ in 0..2 {
             speaker.write_all(&talk).expect("sent");
             for _ in 0..200 {
-                assert_eq!(read_response(&mut reader, false).expect("an answer").status, 200);
+                assert_eq!(read_response(&mut reader, false).expect("a response").status, 200);
             }
         }
         exceeded(&agent, "log.monitor_lines") >= 1
@@ -95,20 +96,20 @@ fn a_log_that_is_watched_and_not_read_drops_lines() {
 fn compressed_bodies_are_not_unpacked() {
     let agent = counting().start();
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
-    gzip.write_all(&vec![b' '; 50 << 20]).expect("packed");
-    let bomb = gzip.finish().expect("packed");
+    gzip.write_all(&vec![b' '; 50 << 20]).expect("compressed");
+    let bomb = gzip.finish().expect("compressed");
     let headers = [("Content-Encoding", "gzip")];
     let before = agent.memory("VmRSS");
     let stored = agent.send_with("PUT", "/v1/kv/bomb", &headers, &bomb);
     assert_eq!(stored.status, 200);
-    assert_eq!(agent.get("/v1/kv/bomb?raw").body, bomb, "a value is what was sent");
+    assert_eq!(agent.get("/v1/kv/bomb?raw").body, bomb, "the value is stored as sent");
     let refused = agent.send_with("PUT", "/v1/agent/service/register", &headers, &bomb);
     assert_eq!(refused.status, 400);
     assert!(refused.text().starts_with("Request decode failed: invalid character"), "{}", refused.text());
     assert!(agent.memory("VmRSS") < before + 40, "{} MiB after {before}", agent.memory("VmRSS"));
 }
 
-/// A snapshot archive around a state.
+/// Builds a snapshot archive that contains `state`.
 fn archive(state: &[u8]) -> Vec<u8> {
     let meta = format!(
         "{{\"Version\":1,\"ID\":\"2-9-1\",\"Index\":9,\"Term\":2,\"Peers\":\"kA==\",\"Size\":{}}}\n",
@@ -141,15 +142,15 @@ fn a_snapshot_that_claims_a_record_of_gigabytes_is_refused() {
     let before = agent.memory("VmRSS");
     let refused = agent.put("/v1/snapshot", archive(&state));
     assert_eq!(refused.status, 500);
-    assert!(refused.text().contains("a record above 134217728 bytes"), "{}", refused.text());
+    assert!(refused.text().contains("record exceeds 134217728 bytes"), "{}", refused.text());
     assert!(agent.memory("VmRSS") < before + 64, "{} MiB after {before}", agent.memory("VmRSS"));
     assert!(exceeded(&agent, "snapshot.record_bytes") >= 1);
-    assert_eq!(agent.get("/v1/kv/kept?raw").text(), "1", "the state is as it was");
+    assert_eq!(agent.get("/v1/kv/kept?raw").text(), "1", "the state is unchanged");
     agent.put_ok("/v1/snapshot", &saved);
     works(&agent);
 }
 
-/// A frame of a session without payload.
+/// Encodes a yamux frame header.
 fn frame(kind: u8, flags: u16, stream: u32, length: u32) -> [u8; 12] {
     let mut bytes = [0; 12];
     bytes[1] = kind;
@@ -161,14 +162,14 @@ fn frame(kind: u8, flags: u16, stream: u32, length: u32) -> [u8; 12] {
 
 const SYN: u16 = 1;
 
-/// A session with the server port.
+/// Opens a yamux session on the RPC port.
 fn session(agent: &TestAgent) -> TcpStream {
     let mut stream = connect(&agent.address, 8300);
     stream.write_all(&[4]).expect("sent");
     stream
 }
 
-/// Reads what comes in a thread, so that only the port's own limits are met.
+/// Drains the stream on a background thread, so that the write timeout is not what triggers.
 fn read_on(stream: &TcpStream) {
     let mut stream = stream.try_clone().expect("a handle");
     std::thread::spawn(move || while matches!(stream.read(&mut [0; 65_536]), Ok(1..)) {});
@@ -181,7 +182,7 @@ fn a_session_has_a_limited_number_of_streams_and_keeps_its_windows() {
     read_on(&many);
     let opens: Vec<u8> = (0..33_000u32).flat_map(|number| frame(1, SYN, 2 * number + 1, 0)).collect();
     many.write_all(&opens).expect("sent");
-    wait_until("streams to be refused", || exceeded(&agent, "rpc.session_streams") >= 1);
+    wait_until("streams to be rejected", || exceeded(&agent, "rpc.session_streams") >= 1);
     works(&agent);
     drop(many);
 
@@ -214,12 +215,12 @@ fn nested_and_lying_requests_are_refused_by_the_server_port() {
     };
     let before = agent.memory("VmRSS");
     let mut deep = send(&vec![0x91; 200_000]);
-    wait_until("the nested request to be refused", || is_closed(&mut deep));
+    wait_until("the nested request to be rejected", || is_closed(&mut deep));
     assert!(exceeded(&agent, "rpc.request_depth") >= 1);
     let mut long = send(b"\x81\xa3Key\xdb\xff\xff\xff\xff");
-    wait_until("the lying request to be refused", || is_closed(&mut long));
+    wait_until("the oversized request to be rejected", || is_closed(&mut long));
     assert!(exceeded(&agent, "rpc.request_bytes") >= 1);
-    // four thousand million elements are waited for, not reserved
+    // A declared length of four billion elements must not be preallocated.
     let many: Vec<TcpStream> =
         (0..50).map(|_| send(b"\x81\xa6DirEnt\xdd\xff\xff\xff\xff\xdd\xff\xff\xff\xff")).collect();
     works(&agent);
@@ -234,19 +235,19 @@ fn bombs_and_floods_do_not_keep_a_pool_from_working() {
     socket.connect((agent.address.as_str(), 8301)).expect("an address");
     let bomb = tribune::gossip::wire::compress(&vec![0; 1 << 20]);
     socket.send(&bomb).expect("sent");
-    wait_until("the bomb to be refused", || exceeded(&agent, "gossip.packet_bytes") >= 1);
+    wait_until("the bomb to be rejected", || exceeded(&agent, "gossip.packet_bytes") >= 1);
     let mut nested = vec![0, 0];
     for _ in 0..10 {
         let len = (nested.len() as u16).to_be_bytes();
         nested = [&[7, 1][..], &len, &nested].concat();
     }
     socket.send(&nested).expect("sent");
-    wait_until("the nesting to be refused", || exceeded(&agent, "gossip.packet_nesting") >= 1);
+    wait_until("the nesting to be rejected", || exceeded(&agent, "gossip.packet_nesting") >= 1);
 
-    // a full exchange of two thousand million members
+    // A push/pull that declares two billion members.
     let mut stream = connect(&agent.address, 8301);
     stream.write_all(b"\x06\x83\xa4Join\xc2\xa5Nodes\xce\x7f\xff\xff\xff\xacUserStateLen\x00").expect("sent");
-    wait_until("the lying exchange to be refused", || exceeded(&agent, "gossip.stream_bytes") >= 1);
+    wait_until("the oversized push/pull to be rejected", || exceeded(&agent, "gossip.stream_bytes") >= 1);
 
     let start = Instant::now();
     let mut sent = 0u64;
@@ -257,19 +258,19 @@ fn bombs_and_floods_do_not_keep_a_pool_from_working() {
         }
         works(&agent);
     }
-    assert_eq!(agent.get("/v1/agent/members").json().as_array().map(Vec::len), Some(1), "nobody was made up");
+    assert_eq!(agent.get("/v1/agent/members").json().as_array().map(Vec::len), Some(1), "no member was added");
 }
 
 #[test]
 fn a_source_has_a_limited_number_of_gossip_streams_and_each_a_limited_time() {
     let agent = counting().start();
     let mut streams: Vec<TcpStream> = (0..70).map(|_| connect(&agent.address, 8301)).collect();
-    wait_until("the surplus to be closed", || {
+    wait_until("excess connections to be closed", || {
         streams.iter_mut().filter_map(|stream| is_closed(stream).then_some(())).count() >= 6
     });
     assert!(exceeded(&agent, "gossip.streams") >= 6);
     works(&agent);
-    wait_until("the silent ones to be closed", || streams.iter_mut().all(is_closed));
+    wait_until("idle connections to be closed", || streams.iter_mut().all(is_closed));
     assert!(exceeded(&agent, "gossip.stream_time") >= 1);
 }
 
@@ -280,7 +281,7 @@ fn user_events_that_nobody_may_send_are_not_kept() {
     socket.connect((agent.address.as_str(), 8301)).expect("an address");
     let before = agent.get("/v1/event/list").json();
     for ltime in 1..200u8 {
-        // a user message of serf: a user event with 30,000 bytes
+        // A Serf user event with a 30,000-byte payload.
         let mut packet = b"\x08\x03\x84\xa5LTime".to_vec();
         packet.extend([0xcc, ltime]);
         packet.extend(b"\xa4Name\xa5flood\xa7Payload\xda\x75\x30");
@@ -303,36 +304,36 @@ fn question(name: &str) -> Vec<u8> {
 fn silent_tcp_clients_of_dns_have_limited_places_and_time() {
     let agent = counting().start();
     let mut clients: Vec<TcpStream> = (0..140).map(|_| connect(&agent.address, 8600)).collect();
-    wait_until("the surplus to be closed", || {
+    wait_until("excess connections to be closed", || {
         clients.iter_mut().filter_map(|c| is_closed(c).then_some(())).count() >= 12
     });
     assert!(exceeded(&agent, "dns.connections") >= 12);
-    assert!(agent.dns_udp(&question("consul.service.consul.")).is_some(), "others are answered");
-    wait_until("the silent ones to be closed", || clients.iter_mut().all(is_closed));
+    assert!(agent.dns_udp(&question("consul.service.consul.")).is_some(), "UDP queries still work");
+    wait_until("idle connections to be closed", || clients.iter_mut().all(is_closed));
     assert!(exceeded(&agent, "dns.tcp_idle") >= 1);
     let mut client = connect(&agent.address, 8600);
     let packet = question("consul.service.consul.");
     client.write_all(&[&(packet.len() as u16).to_be_bytes()[..], &packet].concat()).expect("sent");
-    assert!(client.read(&mut [0; 512]).expect("an answer") > 0, "there are places again");
+    assert!(client.read(&mut [0; 512]).expect("a response") > 0, "connection slots are free again");
 }
 
 #[test]
 fn questions_that_wait_for_a_silent_recursor_are_limited() {
     let silent = own_address();
-    let recursor = UdpSocket::bind((silent.as_str(), 0)).expect("a socket that nobody reads");
+    let recursor = UdpSocket::bind((silent.as_str(), 0)).expect("bind the recursor socket");
     let port = recursor.local_addr().expect("an address").port();
     let config = format!("recursors = [\"{silent}:{port}\"] dns_config {{ recursor_timeout = \"20s\" }}");
     let agent = counting().file("recursors.hcl", &config).start();
     let socket = UdpSocket::bind((agent.address.as_str(), 0)).expect("a socket");
     socket.connect((agent.address.as_str(), 8600)).expect("an address");
     let packet = question("far.away.example.");
-    wait_until("questions to be dropped", || {
+    wait_until("queries to be dropped", || {
         for _ in 0..500 {
             let _ = socket.send(&packet);
         }
         exceeded(&agent, "dns.waiting") >= 1
     });
-    // the socket may still be full of the questions above
-    wait_until("an answer that needs no recursor", || agent.dns_udp(&question("consul.service.consul.")).is_some());
+    // The socket buffer may still be full of the queries above.
+    wait_until("a response to a local query", || agent.dns_udp(&question("consul.service.consul.")).is_some());
     works(&agent);
 }

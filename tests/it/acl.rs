@@ -1,4 +1,4 @@
-//! Access control as its users meet it: the first token, policies, roles and tokens over HTTP and by command.
+//! ACL bootstrap, policies, roles and tokens through the HTTP API and the CLI.
 
 use crate::support::*;
 use serde_json::{Value, json};
@@ -17,14 +17,14 @@ fn refused(output: &Output) -> String {
     stderr(output)
 }
 
-/// The value behind a label of a pretty object.
+/// Returns the value of a `Label: value` line in pretty CLI output.
 #[track_caller]
 fn label<'a>(text: &'a str, label: &str) -> &'a str {
     let line = text.lines().find_map(|line| line.trim_start().strip_prefix(label)?.strip_prefix(':'));
     line.unwrap_or_else(|| panic!("no {label}: {text}")).trim()
 }
 
-/// ACLs are on and nobody has a token yet.
+/// ACLs enabled but not yet bootstrapped.
 const BARE: &str = r#"acl { enabled = true default_policy = "allow" }"#;
 
 #[test]
@@ -405,7 +405,7 @@ fn a_list_waits_for_a_change() {
     let (address, token) = (agent.http_address(), MANAGEMENT);
     let waiting = std::thread::spawn(move || {
         let target = format!("/v1/acl/policies?index={index}&wait=60s");
-        request(&address, "GET", &target, &[("X-Consul-Token", token)], b"").expect("an answer")
+        request(&address, "GET", &target, &[("X-Consul-Token", token)], b"").expect("a response")
     });
     agent.put_ok("/v1/acl/policy", r#"{"Name":"new"}"#);
     let answer = waiting.join().expect("no panic");

@@ -1,4 +1,4 @@
-//! Logins with keys that the test makes, and against small servers that stand for Kubernetes and AWS.
+//! ACL login with JWT, Kubernetes and AWS IAM auth methods, using generated keys and mock servers.
 
 use crate::support::jwt::{Signer, now};
 use crate::support::small_server::serve;
@@ -32,9 +32,9 @@ fn rule(agent: &TestAgent, args: &[&str]) -> String {
     ok(&agent.cli(&all))
 }
 
-/// Logs in; the secret that the sink got.
+/// Runs `login` and returns the secret written to the sink file, or the error output.
 fn login(agent: &TestAgent, bearer: &str, args: &[&str]) -> Result<String, String> {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (bearer_file, sink) = (dir.path().join("bearer"), dir.path().join("deep/sink"));
     let sink_flag = format!("-token-sink-file={}", sink.display());
     let bearer_flag = format!("-bearer-token-file={}", bearer_file.display());
@@ -90,7 +90,7 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
     );
     assert_eq!(shown, expected);
     rule(&agent, &["-method=ci", "-bind-type=policy", "-bind-name=deploy", "-selector=release in list.groups"]);
-    rule(&agent, &["-method=ci", "-bind-type=role", "-bind-name=nobody-has-it"]);
+    rule(&agent, &["-method=ci", "-bind-type=role", "-bind-name=no-such-role"]);
 
     let claims = |user: &str| json!({"iss": "ci", "aud": "consul", "sub": user, "groups": ["release"], "iat": now(), "exp": now() + 600});
     let secret = login(&agent, &signer.token(&claims("Bob")), &["-method=ci", "-meta=job=7"]).expect("logged in");
@@ -111,7 +111,7 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
     let other = agent.send("POST", "/v1/acl/logout", "");
     assert_eq!((other.status, other.text().as_str()), (403, "Permission denied: token wasn't created via login"));
 
-    let fail = |bearer: &str, args: &[&str]| login(&agent, bearer, args).expect_err("refused");
+    let fail = |bearer: &str, args: &[&str]| login(&agent, bearer, args).expect_err("rejected");
     let eve = json!({"iss": "ci", "aud": "consul", "sub": "eve", "iat": now(), "exp": now() + 600});
     let code = "Error logging in: Unexpected response code: ";
     assert_eq!(fail(&signer.token(&eve), &["-method=ci"]), format!("{code}403 (Permission denied)\n"));
@@ -125,7 +125,7 @@ fn a_signed_token_is_exchanged_for_one_of_ours_and_given_back() {
         ok(&agent.cli(&["acl", "auth-method", "delete", "-name=ci"])),
         "Auth method \"ci\" deleted successfully\n"
     );
-    assert_eq!(agent.send_as(&kept, "GET", "/v1/acl/token/self", "").status, 403, "its tokens went with it");
+    assert_eq!(agent.send_as(&kept, "GET", "/v1/acl/token/self", "").status, 403, "the method's tokens are deleted with it");
     assert_eq!(ok(&agent.cli(&["acl", "binding-rule", "list"])), "");
 }
 
@@ -225,7 +225,7 @@ fn a_service_account_is_reviewed_by_its_api_server() {
         ("user", "lookup failed: username returned is not a service account"),
         ("root", "lookup failed: unexpected username format"),
     ] {
-        let error = login(&agent, &jwt(name), &["-method=minikube"]).expect_err("refused");
+        let error = login(&agent, &jwt(name), &["-method=minikube"]).expect_err("rejected");
         assert_eq!(error, format!("Error logging in: Unexpected response code: 500 ({reason})\n"));
     }
 }
@@ -264,19 +264,19 @@ fn an_aws_principal_signs_a_request_that_we_send() {
     let with = |name: &'static str| [&[name], &aws[..]].concat();
     let token = own(&agent, &login(&agent, "", &with("-method=aws")).expect("logged in"));
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "deployer-1234"}]));
-    let error = login(&agent, "", &with("-method=other")).expect_err("refused");
+    let error = login(&agent, "", &with("-method=other")).expect_err("rejected");
     assert_eq!(
         error,
         "Error logging in: Unexpected response code: 500 (IAM principal arn:aws:iam::1234:role/Deployer is not trusted)\n"
     );
-    let error = login(&agent, "", &with("-method=aws")[..5]).expect_err("refused");
+    let error = login(&agent, "", &with("-method=aws")[..5]).expect_err("rejected");
     assert!(error.contains("missing header \"x-consul-iam-serverid\""), "{error}");
-    let error = login(&agent, "x", &with("-method=aws")).expect_err("refused");
+    let error = login(&agent, "x", &with("-method=aws")).expect_err("rejected");
     assert_eq!(error, "Cannot use '-bearer-token-file' flag with '-aws-auto-bearer-token'\n");
 }
 
-/// AWS as the one who logs in and the server see it: STS, the service of a container, that of an instance. Whoever signs with
-/// the access key `X` is in the role `X`.
+/// Starts a mock of AWS STS and the container and instance metadata services. A request signed with
+/// access key `X` is treated as role `X`.
 fn aws() -> String {
     serve(|asked| {
         let signer = asked.header("authorization");
@@ -320,9 +320,9 @@ fn aws() -> String {
 fn aws_credentials_are_found_where_the_tools_of_aws_find_them() {
     let agent = dev().acl().start();
     let aws = aws();
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let path = |name: &str| home.path().join(name).display().to_string();
-    std::fs::create_dir(path(".aws")).expect("a folder");
+    std::fs::create_dir(path(".aws")).expect("a directory");
     std::fs::write(path("token"), "t0ken").expect("written");
     let file = "[work]\naws_access_key_id = LASTING\naws_secret_access_key = s3cret\n";
     std::fs::write(path(".aws/credentials"), file).expect("written");
@@ -335,7 +335,7 @@ fn aws_credentials_are_found_where_the_tools_of_aws_find_them() {
     let (token, container) = (path("token"), format!("{aws}/container"));
     let on = ("AWS_EC2_METADATA_DISABLED", "false");
     let endpoint = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", aws.as_str());
-    // environment, the service that the token is for
+    // (environment variables, expected service identity)
     let cases: [(&[(&str, &str)], &str); 5] = [
         (
             &[
@@ -380,7 +380,7 @@ fn aws_credentials_are_found_where_the_tools_of_aws_find_them() {
     assert!(error.starts_with("no AWS credentials\n  flags: "), "{error}");
     assert!(error.ends_with("  instance metadata: switched off by AWS_EC2_METADATA_DISABLED\n"), "{error}");
     let error = refused(&run(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &container), on, endpoint]));
-    assert_eq!(error, "AWS credentials of the container: the service answered 403\n");
+    assert_eq!(error, "AWS credentials of the container: the endpoint returned 403\n");
     let args = ["login", "-method=aws", "-aws-auto-bearer-token", &sink_flag, "-aws-session-token=s3ssion"];
     assert_eq!(refused(&agent.cli(&args)), "Missing '-aws-access-key-id' and '-aws-secret-access-key' flags\n");
 }

@@ -1,5 +1,5 @@
-//! The state of access control over time: restarts, archives, ends of tokens, changes, servers that are away, and copies in a
-//! second datacenter.
+//! ACL state across restarts, snapshots, token expiry, updates, server outages and replication to a
+//! secondary datacenter.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -8,33 +8,33 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
-/// What a secret gets that no token has.
+/// The error for an unknown secret ID.
 const NOT_FOUND: &str = "ACL not found";
 
-/// A public key for auth methods; nobody has the private one.
+/// A public key for auth methods. Its private key is never needed.
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\n\
     MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEaxfR8uEsQkf4vOblY6RA8ncDfYEt\n\
     6zOg9KE5RdiYwpZP40Li/hp/m47n60p8D54WK84zV2sxXs7LtkBoN79R9Q==\n\
     -----END PUBLIC KEY-----\n";
 
-/// A field of a JSON object that must be a text.
+/// Returns a string field of a JSON object.
 #[track_caller]
 fn text(object: &Value, field: &str) -> String {
     object[field].as_str().unwrap_or_else(|| panic!("no {field}: {object}")).to_owned()
 }
 
-/// Status of a request for the agent itself, which needs `agent:read` on its node.
+/// Returns the status of `GET /v1/agent/self`, which requires `agent:read`.
 fn own(agent: &TestAgent, secret: &str) -> u16 {
     agent.send_as(secret, "GET", "/v1/agent/self", "").status
 }
 
-/// Status and text of a read of a key.
+/// Reads a key and returns the status and body.
 fn reads(agent: &TestAgent, secret: &str) -> (u16, String) {
     let answer = agent.send_as(secret, "GET", "/v1/kv/a?stale", "");
     (answer.status, answer.text())
 }
 
-/// One object of each kind, the token bound to policy and role; the token's secret.
+/// Creates one ACL object of each kind and returns the secret of the token.
 fn furnish(agent: &TestAgent) -> String {
     agent.put_ok("/v1/acl/policy", r#"{"Name": "reader", "Rules": "key \"a\" { policy = \"read\" }"}"#);
     agent.put_ok("/v1/acl/role", r#"{"Name": "readers", "Policies": [{"Name": "reader"}]}"#);
@@ -45,14 +45,14 @@ fn furnish(agent: &TestAgent) -> String {
     text(&agent.put_ok("/v1/acl/token", token).json(), "SecretID")
 }
 
-/// Everything that access control consists of.
+/// Returns a dump of all ACL objects.
 fn everything(agent: &TestAgent) -> Value {
     let lists =
         ["tokens", "policies", "roles", "auth-methods", "binding-rules", "auth-method/ci", "policy/name/reader"];
     lists.iter().map(|list| ((*list).to_owned(), Value::from(agent.get(&format!("/v1/acl/{list}")).text()))).collect()
 }
 
-/// Takes away what [`furnish`] made.
+/// Deletes the objects made by [`create_acl_objects`].
 fn clear(agent: &TestAgent) {
     for (list, id, one) in [
         ("tokens", "AccessorID", "token"),
@@ -78,7 +78,7 @@ fn access_control_survives_crashes_and_is_part_of_archives() {
     assert_eq!(everything(&agent), before, "after a crash");
     assert_eq!(reads(&agent, &secret).0, 200);
     let refused = agent.put("/v1/acl/bootstrap", "");
-    assert_eq!(refused.status, 403, "what was bootstrapped stays so: {}", refused.text());
+    assert_eq!(refused.status, 403, "bootstrap state is persisted: {}", refused.text());
 
     let archive = agent.get("/v1/snapshot");
     clear(&agent);
@@ -93,7 +93,7 @@ fn access_control_survives_crashes_and_is_part_of_archives() {
 
     let other = server().acl().start();
     other.put_ok("/v1/snapshot", &archive.body);
-    wait_until("the first token, which the archive has too", || other.get("/v1/acl/token/self").status == 200);
+    wait_until("the management token from the snapshot", || other.get("/v1/acl/token/self").status == 200);
     assert_eq!(everything(&other), before, "in another cluster");
     assert_eq!(reads(&other, &secret).0, 200);
 }
@@ -110,7 +110,7 @@ fn bootstrap_is_undone_on_the_leader_only_and_by_the_right_number_only() {
     cluster.servers.iter_mut().for_each(TestAgent::restart_no_wait);
     cluster.servers.iter_mut().for_each(TestAgent::wait_ready);
     let leader = cluster.leader();
-    let answer = wait_for("a leader that answers", || Some(again(&cluster)).filter(|answer| answer.status != 500));
+    let answer = wait_for("a responsive leader", || Some(again(&cluster)).filter(|answer| answer.status != 500));
     assert_eq!((answer.status, answer.text()), (403, refusal.clone()), "the same after all servers crashed");
     let index: u64 =
         refusal.rsplit(' ').next().and_then(|end| end.trim_end_matches(')').parse().ok()).expect("an index");
@@ -138,7 +138,7 @@ fn bootstrap_is_undone_on_the_leader_only_and_by_the_right_number_only() {
     assert_ne!(first["SecretID"], second["SecretID"]);
     for token in [&first, &second] {
         let own = cluster.servers[leader].send_as(&text(token, "SecretID"), "GET", "/v1/acl/token/self", "");
-        assert_eq!(own.status, 200, "a reset makes a token and takes none away");
+        assert_eq!(own.status, 200, "a reset keeps the earlier token");
     }
     assert_eq!(again(&cluster).status, 403, "once");
 }
@@ -159,7 +159,7 @@ fn the_end_of_a_token_is_exact_wherever_it_is_remembered_and_its_place_becomes_f
     for (secret, agent) in secrets.iter().flat_map(|secret| [(secret, server), (secret, &client)]) {
         assert_eq!(own(agent, secret), 200, "{}", agent.name);
     }
-    // it ends 60 seconds after it was made, which was before the answer came
+    // The token expires 60 seconds after creation, which was before the response arrived.
     std::thread::sleep((Duration::from_secs(60)).saturating_sub(asked.elapsed()));
     for (secret, agent) in secrets.iter().flat_map(|secret| [(secret, server), (secret, &client)]) {
         let refused = agent.send_as(secret, "GET", "/v1/agent/self", "");
@@ -175,7 +175,7 @@ fn the_end_of_a_token_is_exact_wherever_it_is_remembered_and_its_place_becomes_f
     }
 }
 
-/// A way to take away a permission, and to give it back.
+/// A description, a function that revokes a permission, and one that restores it.
 type Change = (&'static str, fn(&TestAgent, &Value), fn(&TestAgent, &Value));
 
 #[test]
@@ -262,7 +262,8 @@ fn without_servers_the_down_policy_decides_on_client_agents() {
     let mut cluster = cluster_with(1, AgentBuilder::acl);
     let (accessor, known) = cluster.servers[0].token(r#"agent_prefix "" { policy = "read" }"#);
     let (_, unseen) = cluster.servers[0].token(r#"agent_prefix "" { policy = "read" }"#);
-    // what the known token, one that was not seen yet, and the known one at an endpoint that it may not use get
+    // Expected status for: a cached token, an uncached token, and the cached token on a forbidden
+    // endpoint.
     let cases = [
         ("async-cache", [200, 403, 403]),
         ("deny", [403, 403, 403]),
@@ -279,9 +280,9 @@ fn without_servers_the_down_policy_decides_on_client_agents() {
     }
     cluster.servers[0].kill();
     let extending = &clients[3].0;
-    wait_until("what was known to be old", || {
+    wait_until("the cached token to go stale", || {
         own(extending, &known);
-        extending.log().contains("Using an old answer about a token")
+        extending.log().contains("failed to refresh ACL token, using the expired cache entry")
     });
     for (client, expected) in &clients {
         let reload = client.send_as(&known, "PUT", "/v1/agent/reload", "").status;
@@ -289,13 +290,13 @@ fn without_servers_the_down_policy_decides_on_client_agents() {
     }
     cluster.servers[0].restart_member();
     for (client, _) in &clients {
-        wait_until("the servers are heard again", || own(client, &unseen) == 200);
+        wait_until("the servers to be reachable again", || own(client, &unseen) == 200);
     }
-    wait_until("the token to be taken away", || {
+    wait_until("the token to be deleted", || {
         cluster.servers[0].delete(&format!("/v1/acl/token/{accessor}")).status == 200
     });
     for (client, _) in &clients {
-        wait_until("a refusal, which is no loss of servers", || own(client, &known) == 403);
+        wait_until("a denial that bypasses the down policy", || own(client, &known) == 403);
     }
 }
 
@@ -317,7 +318,7 @@ fn a_secret_that_was_set_wins_over_the_configured_one_after_a_crash_and_is_for_t
     assert!(agent.log().contains(warning), "{}", agent.log());
 }
 
-/// A server of the second datacenter, with further settings of its `acl` block.
+/// Starts a server in the secondary datacenter, with extra settings for its `acl` block.
 fn secondary(primary: &TestAgent, acl: &str) -> TestAgent {
     let settings = format!(
         r#"
@@ -345,7 +346,7 @@ fn primary() -> TestAgent {
     cluster.servers.into_iter().next().expect("one server")
 }
 
-/// `agent = ` and `replication = ` the first token.
+/// Returns a `tokens` block that uses the management token as agent and replication token.
 fn tokens() -> String {
     format!(r#"tokens {{ agent = "{MANAGEMENT}" replication = "{MANAGEMENT}" }}"#)
 }
@@ -355,10 +356,10 @@ fn global_tokens_are_copied_and_local_ones_stay_where_they_are() {
     let mut near = primary();
     let far = secondary(&near, &format!("enable_token_replication = true {}", tokens()));
     let (accessor, global) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the copy of a token", || reads(&far, &global).0 == 404);
+    wait_until("the token to replicate", || reads(&far, &global).0 == 404);
     let local = |agent: &TestAgent| {
         let body = r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#;
-        // the policy is copied as well, and until then the primary answers for the copy
+        // The policy has to replicate first; until then it is resolved in the primary.
         let made = wait_for("a local token", || {
             let answer = agent.send_as(MANAGEMENT, "PUT", "/v1/acl/token", body);
             (answer.status == 200).then(|| answer.json())
@@ -367,8 +368,8 @@ fn global_tokens_are_copied_and_local_ones_stay_where_they_are() {
     };
     let (of_near, of_far) = (local(&near), local(&far));
     let last = near.token("").1;
-    wait_until("a copy of what came after the local tokens", || reads(&far, &last).1.contains("lacks permission"));
-    assert_eq!([own(&near, &of_near), own(&far, &of_far)], [200, 200], "local tokens at home");
+    wait_until("a later token to replicate", || reads(&far, &last).1.contains("lacks permission"));
+    assert_eq!([own(&near, &of_near), own(&far, &of_far)], [200, 200], "local tokens in their own datacenter");
     for (agent, secret) in [(&far, &of_near), (&near, &of_far)] {
         assert_eq!(reads(agent, secret), (403, NOT_FOUND.to_owned()), "a local token at {}", agent.name);
     }
@@ -380,13 +381,13 @@ fn global_tokens_are_copied_and_local_ones_stay_where_they_are() {
     assert!(status["ReplicatedTokenIndex"].as_u64() > Some(0), "{status}");
 
     assert_eq!(near.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
-    wait_until("the copy to go", || reads(&far, &global) == (403, NOT_FOUND.to_owned()));
+    wait_until("the deletion to replicate", || reads(&far, &global) == (403, NOT_FOUND.to_owned()));
     let (_, kept) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("the copy of a token", || reads(&far, &kept).0 == 404);
+    wait_until("the token to replicate", || reads(&far, &kept).0 == 404);
     near.kill();
-    assert_eq!(reads(&far, &kept).0, 404, "a copy needs no primary");
+    assert_eq!(reads(&far, &kept).0, 404, "a replicated token works without the primary");
     let answer = far.send_as(&of_far, "PUT", "/v1/acl/token", r#"{"Local": true}"#);
-    assert_eq!(answer.status, 200, "nor does a new local token: {}", answer.text());
+    assert_eq!(answer.status, 200, "local tokens can be created without the primary: {}", answer.text());
 }
 
 #[test]
@@ -394,7 +395,7 @@ fn without_copies_tokens_are_asked_for_in_the_primary_datacenter() {
     let mut near = primary();
     let far = secondary(&near, &tokens());
     let (accessor, secret) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("an answer about the token", || reads(&far, &secret).0 == 404);
+    wait_until("the token to resolve", || reads(&far, &secret).0 == 404);
     let local = near.put_ok("/v1/acl/token", r#"{"Policies": [{"Name": "global-management"}], "Local": true}"#).json();
     let refused = reads(&far, &text(&local, "SecretID"));
     assert_eq!(refused.0, 403);
@@ -403,15 +404,15 @@ fn without_copies_tokens_are_asked_for_in_the_primary_datacenter() {
     assert_eq!((refused.status, refused.text().as_str()), (500, "Local tokens are disabled"));
 
     let (_, kept) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("an answer about the token", || reads(&far, &kept).0 == 404);
+    wait_until("the token to resolve", || reads(&far, &kept).0 == 404);
     assert_eq!(near.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
-    wait_until("the end of what was remembered", || reads(&far, &secret).0 == 403);
+    wait_until("the cache entry to expire", || reads(&far, &secret).0 == 403);
     near.kill();
-    wait_until("what was known to be old", || {
-        assert_eq!(reads(&far, &kept).0, 404, "an old answer is used while the primary is away");
-        far.log().contains("Using an old answer about a token")
+    wait_until("the cached token to go stale", || {
+        assert_eq!(reads(&far, &kept).0, 404, "the stale entry is used while the primary is down");
+        far.log().contains("failed to refresh ACL token, using the expired cache entry")
     });
-    assert_eq!(reads(&far, &secret).0, 403, "what was not known is refused");
+    assert_eq!(reads(&far, &secret).0, 403, "an uncached token is denied");
 }
 
 #[test]
@@ -421,7 +422,7 @@ fn what_is_missing_for_copies_is_said_and_the_primary_is_asked_until_it_is_there
     let far = secondary(&near, &agent);
     let (_, secret) = near.token(r#"key "a" { policy = "read" }"#);
     let (_, unused) = near.token(r#"key "a" { policy = "read" }"#);
-    wait_until("an answer about the token", || reads(&far, &secret).0 == 404);
+    wait_until("the token to resolve", || reads(&far, &secret).0 == 404);
     assert_eq!(reads(&far, "b0f36b8f-6a0c-4c5c-a5a7-222222222222"), (403, NOT_FOUND.to_owned()));
     let log = far.log();
     let line = log.lines().find(|line| line.contains("No replication token")).unwrap_or_else(|| panic!("{log}"));
@@ -429,10 +430,10 @@ fn what_is_missing_for_copies_is_said_and_the_primary_is_asked_until_it_is_there
 
     let body = json!({ "Token": MANAGEMENT }).to_string();
     assert_eq!(far.send_as(MANAGEMENT, "PUT", "/v1/agent/token/replication", body).status, 200);
-    wait_until("copies of all tokens", || {
+    wait_until("token replication", || {
         let status = far.send_as(MANAGEMENT, "GET", "/v1/acl/replication", "").json();
         status["ReplicatedTokenIndex"].as_u64() > Some(0)
     });
     near.kill();
-    assert_eq!(reads(&far, &unused).0, 404, "a copy needs no primary");
+    assert_eq!(reads(&far, &unused).0, 404, "a replicated token works without the primary");
 }

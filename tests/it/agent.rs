@@ -1,4 +1,4 @@
-//! The daemon as a whole: banner, signals, exit codes, what is left on disk.
+//! Agent process lifecycle: startup banner, signals, exit codes and files left on disk.
 
 use crate::support::*;
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
@@ -34,7 +34,7 @@ fn the_banner_tells_who_starts_where() {
     }
 }
 
-/// Tables of figures that nobody reads, in two libraries, took 48 MiB once.
+/// Regression test: unused histogram tables in two dependencies once took 48 MiB.
 #[test]
 fn a_quiet_server_has_little_memory_of_its_own() {
     let agent = server().start();
@@ -75,17 +75,17 @@ fn a_hangup_reads_the_configuration_again_and_a_bad_one_changes_nothing() {
     let services = || agent.get("/v1/agent/services").json();
     fs::write(&path, "service { name = \"two\"").expect("written");
     agent.signal(SIGHUP);
-    wait_until("the refusal", || agent.log().contains("Reload config failed"));
+    wait_until("the reload to fail", || agent.log().contains("Reload config failed"));
     assert!(services().get("one").is_some());
     fs::write(&path, "service { name = \"two\" }").expect("written");
     agent.signal(SIGHUP);
-    // what is new comes before what is no longer wanted goes
-    wait_until("the new service alone", || services().get("two").is_some() && services().get("one").is_none());
+    // New services are registered before obsolete ones are removed.
+    wait_until("only the new service", || services().get("two").is_some() && services().get("one").is_none());
 }
 
 #[test]
 fn a_hangup_opens_the_logs_again_that_another_program_has_moved() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let (log, audit) = (dir.path().join("agent.log"), dir.path().join("audit.json"));
     let config = format!(
         "log_file = {log:?}
@@ -97,7 +97,7 @@ fn a_hangup_opens_the_logs_again_that_another_program_has_moved() {
     for path in [&log, &audit] {
         fs::rename(path, moved(path)).expect("moved");
     }
-    // not even a configuration that cannot be used keeps the logs from going on
+    // Logs are reopened even if the new configuration is invalid.
     agent.write_config("bad.hcl", "bogus = 1");
     agent.signal(SIGHUP);
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
@@ -109,7 +109,7 @@ fn a_hangup_opens_the_logs_again_that_another_program_has_moved() {
 
 #[test]
 fn the_pid_file_lives_as_long_as_the_agent() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("pid");
     let mut agent = dev().arg(format!("-pid-file={}", path.display())).start();
     assert_eq!(fs::read_to_string(&path).expect("a pid file"), agent.child.id().to_string());

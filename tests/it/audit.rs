@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// A file in the agent's folder, which is known before it starts.
+/// Returns an audit configuration that writes to `audit.json` in `dir`.
 fn audited(dir: &Path, extra: &str) -> String {
     let path = dir.join("audit.json");
     format!(
@@ -21,7 +21,7 @@ fn lines(path: &Path) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))).collect()
 }
 
-/// The lines about an endpoint.
+/// Returns the audit entries for an endpoint.
 fn about(path: &Path, endpoint: &str) -> Vec<Value> {
     lines(path).into_iter().filter(|line| line["payload"]["request"]["endpoint"] == endpoint).collect()
 }
@@ -32,7 +32,7 @@ fn stages(lines: &[Value]) -> Vec<&str> {
 
 #[test]
 fn writes_and_denied_requests_are_written_with_who_what_when_and_the_result() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
     let config = audited(dir.path(), "") + " http_config { block_endpoints = [\"/v1/agent/host\"] }";
     let agent = dev().dir(dir.path()).file("audit.hcl", &config).start();
@@ -46,7 +46,7 @@ fn writes_and_denied_requests_are_written_with_who_what_when_and_the_result() {
     assert_eq!(conflict.status, 400);
 
     let of_key = about(&path, "/v1/kv/some/key");
-    assert_eq!(stages(&of_key), ["OperationStart", "OperationComplete"], "the read is not written");
+    assert_eq!(stages(&of_key), ["OperationStart", "OperationComplete"], "reads are not audited");
     let (start, end) = (&of_key[0]["payload"], &of_key[1]["payload"]);
     assert_eq!(of_key[0]["event_type"], "audit");
     assert_eq!((&start["type"], &start["version"]), (&"HTTPEvent".into(), &"1".into()));
@@ -67,14 +67,14 @@ fn writes_and_denied_requests_are_written_with_who_what_when_and_the_result() {
     let refused = about(&path, "/v1/kv/b");
     assert_eq!(refused[1]["payload"]["response"]["status"], "400");
     let error = refused[1]["payload"]["response"]["error"].as_str().expect("an error");
-    assert!(error.contains("token=<hidden>"), "the answer repeats the parameters: {error}");
+    assert!(error.contains("token=<hidden>"), "the token is redacted in the error: {error}");
     assert!(!fs::read_to_string(&path).expect("a file").contains(token));
     assert_eq!(fs::metadata(&path).expect("a file").permissions().mode() & 0o777, 0o600);
 }
 
 #[test]
 fn calls_that_arrive_at_the_server_port_are_written_unless_they_are_left_out() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
     let cluster = cluster_with(1, |builder| builder.dir(dir.path()).file("audit.hcl", &audited(dir.path(), "")));
     let client = cluster.start_client("c1");
@@ -87,7 +87,7 @@ fn calls_that_arrive_at_the_server_port_are_written_unless_they_are_left_out() {
     let from = start["request"]["remote_addr"].as_str().expect("an address");
     assert!(from.starts_with(&format!("{}:", client.address)), "{from}");
     assert_eq!(end["response"]["status"], "ok");
-    assert!(about(&path, "KVS.Get").is_empty(), "reads are not written");
+    assert!(about(&path, "KVS.Get").is_empty(), "reads are not audited");
 
     let server = &cluster.servers[0];
     server.write_config("audit.hcl", &audited(dir.path(), "rpc_enabled = false include_reads = true"));
@@ -102,22 +102,22 @@ fn calls_that_arrive_at_the_server_port_are_written_unless_they_are_left_out() {
     server.cli_ok(&["reload"]);
     let lines_before = lines(&path).len();
     server.put_ok("/v1/kv/unseen", "x");
-    assert_eq!(lines(&path).len(), lines_before, "it is off");
+    assert_eq!(lines(&path).len(), lines_before, "auditing is disabled");
 }
 
 #[test]
 fn a_full_file_makes_room_for_the_next() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config =
         audited(dir.path(), "").replace("rotate_duration", "rotate_bytes = 2000 rotate_max_files = 3 rotate_duration");
     let agent = dev().dir(dir.path()).file("audit.hcl", &config).start();
     for number in 0..50 {
         agent.put_ok(&format!("/v1/kv/{number}"), "x");
     }
-    let entries = fs::read_dir(dir.path()).expect("a folder").flatten();
+    let entries = fs::read_dir(dir.path()).expect("a directory").flatten();
     let names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     let files: Vec<&String> = names.iter().filter(|name| name.starts_with("audit")).collect();
-    assert_eq!(files.len(), 4, "the active one and three: {files:?}");
+    assert_eq!(files.len(), 4, "the active file and three rotated ones: {files:?}");
     for file in files {
         let path = dir.path().join(file);
         assert!(fs::metadata(&path).expect("a file").len() < 4000);
@@ -141,7 +141,7 @@ fn a_file_that_cannot_be_written_stops_the_start_and_later_is_told_once() {
         agent.put_ok("/v1/kv/a", "the agent goes on");
     }
     let log = agent.log();
-    let told = log.lines().filter(|line| line.contains("audit log cannot be written")).count();
+    let told = log.lines().filter(|line| line.contains("failed to write audit log")).count();
     assert_eq!(told, 1, "{log}");
     let metrics = agent.get("/v1/agent/metrics?format=prometheus").text();
     let count = metrics.lines().find_map(|line| line.strip_prefix("consul_audit_sink_failed{sink=\"full\"} "));
@@ -158,20 +158,20 @@ fn what_the_audit_log_cannot_do_is_refused() {
         ("audit { enabled = true }", "audit.enabled needs at least one sink"),
         (
             "audit { sink \"s\" { path = \"/tmp/x\" } }",
-            "audit.sink[\"s\"].type: invalid value \"\", it can only be \"file\"",
+            "audit.sink[\"s\"].type: invalid value \"\", must be \"file\"",
         ),
         (
             "audit { sink \"s\" { type = \"socket\" path = \"/tmp/x\" } }",
-            "audit.sink[\"s\"].type: invalid value \"socket\", it can only be \"file\"",
+            "audit.sink[\"s\"].type: invalid value \"socket\", must be \"file\"",
         ),
         ("audit { sink \"s\" { type = \"file\" } }", "audit.sink[\"s\"].path cannot be empty"),
         (
             "audit { sink \"s\" { type = \"file\" path = \"/tmp/x\" format = \"xml\" } }",
-            "audit.sink[\"s\"].format: invalid value \"xml\", it can only be \"json\"",
+            "audit.sink[\"s\"].format: invalid value \"xml\", must be \"json\"",
         ),
         (
             "audit { sink \"s\" { type = \"file\" path = \"/tmp/x\" delivery_guarantee = \"always\" } }",
-            "audit.sink[\"s\"].delivery_guarantee: invalid value \"always\", it can only be \"best-effort\"",
+            "audit.sink[\"s\"].delivery_guarantee: invalid value \"always\", must be \"best-effort\"",
         ),
         (
             "audit { sink \"s\" { type = \"file\" path = \"/tmp/x\" mode = \"0999\" } }",
@@ -182,7 +182,7 @@ fn what_the_audit_log_cannot_do_is_refused() {
             "audit.sink[\"s\"].rotate_duration: invalid duration: \"soon\"",
         ),
     ];
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     for (config, text) in cases {
         let file = dir.path().join("audit.hcl");
         fs::write(&file, format!("data_dir = \"/tmp\" {config}")).expect("written");
@@ -199,7 +199,7 @@ fn what_the_audit_log_cannot_do_is_refused() {
 
 #[test]
 fn callers_are_named_by_the_accessor_of_their_token() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
     let secret = "6b1f2a52-3c1c-4b1a-9d7e-0d1c3f5e7a90";
     let acl =
@@ -222,12 +222,12 @@ fn callers_are_named_by_the_accessor_of_their_token() {
 
     wait_until("a leader", || with(secret, "PUT", "/v1/kv/mine").is_ok_and(|answer| answer.status == 200));
     assert_eq!(accessors("/v1/kv/mine")[..2], twice(&accessor));
-    assert_eq!(with("", "PUT", "/v1/kv/nobody").expect("an answer").status, 403);
-    assert_eq!(accessors("/v1/kv/nobody"), twice("00000000-0000-0000-0000-000000000002"));
+    assert_eq!(with("", "PUT", "/v1/kv/anonymous").expect("a response").status, 403);
+    assert_eq!(accessors("/v1/kv/anonymous"), twice("00000000-0000-0000-0000-000000000002"));
     let stranger = "00000000-1111-2222-3333-444444444444";
-    assert_eq!(with(stranger, "PUT", "/v1/kv/stranger").expect("an answer").status, 403);
-    assert_eq!(accessors("/v1/kv/stranger"), twice("unknown"));
-    assert_eq!(with("", "GET", "/v1/agent/self").expect("an answer").status, 403);
+    assert_eq!(with(stranger, "PUT", "/v1/kv/unknown").expect("a response").status, 403);
+    assert_eq!(accessors("/v1/kv/unknown"), twice("unknown"));
+    assert_eq!(with("", "GET", "/v1/agent/self").expect("a response").status, 403);
     let denied = [("OperationComplete".to_owned(), "00000000-0000-0000-0000-000000000002".to_owned())];
     assert_eq!(accessors("/v1/agent/self"), denied, "a denied read");
     let text = fs::read_to_string(&path).expect("a file");

@@ -1,4 +1,5 @@
-//! Client agents that get all of their configuration from the servers (`auto_config`): a token says who they are.
+//! `auto_config`: client agents authenticate with a JWT and receive their configuration from the
+//! servers.
 
 use crate::auto_encrypt::handing_out;
 use crate::support::cluster::*;
@@ -7,7 +8,7 @@ use crate::support::tls::*;
 use crate::support::*;
 use serde_json::{Value, json};
 
-/// Servers that hand out configurations to those whose token names their node.
+/// Returns a server configuration that serves `auto_config` to clients whose JWT names their node.
 fn authorizing(authority: &Authority, signer: &Signer) -> String {
     let pem = signer.pem();
     format!(
@@ -28,7 +29,7 @@ fn claims(node: &str, until: i64) -> Value {
     json!({ "iss": "me", "aud": "cluster", "iat": now() - 10, "exp": until, "consul": { "node": node } })
 }
 
-/// A client agent that knows the CA, one server, and its token.
+/// Returns a client configuration with the CA, one server address and an intro token.
 fn knowing(authority: &Authority, server: &TestAgent, token: &str) -> String {
     format!(
         "tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true verify_server_hostname = true }} }}
@@ -49,8 +50,8 @@ fn a_client_with_a_token_gets_everything_and_starts_again_without_servers() {
     let mut client = member("c1").file("auto.hcl", &text).no_wait().start();
     let server = &cluster.servers[0];
     wait_until("the client in the catalog", || server.health_of_node("c1") == "passing");
-    // access control came with it, and its own token lets it register itself
-    wait_until("a refusal without a token", || client.send_as("", "PUT", "/v1/kv/a", "1").status == 403);
+    // The client received the ACL settings and an agent token that lets it register itself.
+    wait_until("anonymous requests to be denied", || client.send_as("", "PUT", "/v1/kv/a", "1").status == 403);
     assert_eq!(client.send_as(MANAGEMENT, "PUT", "/v1/kv/a", "1").status, 200);
     let tokens = server.get("/v1/acl/tokens").json();
     let own =
@@ -76,7 +77,7 @@ fn a_client_with_a_token_gets_everything_and_starts_again_without_servers() {
     for server in &mut cluster.servers {
         server.wait_ready();
     }
-    wait_until("an answer through the servers", || {
+    wait_until("a response through the servers", || {
         let target = "/v1/kv/a?raw";
         request(&client.http_address(), "GET", target, &[("X-Consul-Token", MANAGEMENT)], b"")
             .is_ok_and(|a| a.text() == "1")
@@ -124,8 +125,8 @@ fn tokens_that_prove_nothing_are_refused() {
         })
         .collect();
     for (agent, reason) in &started {
-        wait_until("the reason", || agent.log().contains(reason));
-        assert!(agent.ask("/v1/agent/self").is_none(), "it has not started");
+        wait_until("the error in the log", || agent.log().contains(reason));
+        assert!(agent.ask("/v1/agent/self").is_none(), "the agent must not start");
         assert!(!agent.dir.join("data/auto-config.json").exists());
     }
 }
@@ -136,7 +137,7 @@ fn an_agent_that_cannot_tell_servers_from_others_does_not_send_its_token() {
         auto_config { enabled = true intro_token = \"a.b.c\" server_addresses = [\"127.0.0.1\"] }";
     let mut agent = member("c1").file("auto.hcl", text).no_wait().start();
     assert_eq!(agent.wait_exit(), Some(1));
-    assert!(agent.log().contains("the servers cannot be believed without an authority"), "{}", agent.log());
+    assert!(agent.log().contains("servers cannot be verified without a CA"), "{}", agent.log());
 }
 
 #[test]

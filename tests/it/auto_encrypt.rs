@@ -1,15 +1,15 @@
-//! Client agents that get their certificates from the servers (`auto_encrypt`): they come with the CA and the gossip key, or
-//! with the key alone, and nobody gets more than a certificate of its own node.
+//! `auto_encrypt`: client agents start with the gossip key and optionally the CA, and get their
+//! certificate from the servers. A client can only obtain a certificate for its own node.
 
 use crate::support::cluster::*;
 use crate::support::tls::*;
 use crate::support::*;
 use std::io::{Read, Write};
 
-/// The key of the gossip.
+/// The gossip encryption key.
 const KEY: &str = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
 
-/// A server that is as strict as it can be, and hands out certificates.
+/// Returns a server configuration with full mTLS verification and `auto_encrypt.allow_tls`.
 pub fn handing_out(authority: &Authority, dc: &str) -> String {
     let files = authority.make(&format!("{dc}-server"), &[&format!("server.{dc}.consul"), "localhost"], Life::Valid);
     format!(
@@ -23,13 +23,13 @@ pub fn handing_out(authority: &Authority, dc: &str) -> String {
     )
 }
 
-/// Files in the folder of an authority.
+/// Returns the paths of a certificate and key in the CA's directory.
 fn files_of(authority: &Authority, name: &str) -> Files {
     let path = |end: &str| authority.folder().join(format!("{name}{end}")).to_string_lossy().into_owned();
     Files { cert: path(".pem"), key: path("-key.pem") }
 }
 
-/// A client agent that asks for its certificate and knows the CA.
+/// Returns a client configuration with the CA and `auto_encrypt.tls`.
 pub fn asking(authority: &Authority) -> String {
     format!(
         "encrypt = {KEY:?}
@@ -44,9 +44,9 @@ fn handing_cluster(authority: &Authority, count: usize, more: &str) -> Cluster {
     cluster_with(count, |builder| builder.file("tls.hcl", &text))
 }
 
-/// How often a certificate came into force.
+/// Counts the certificates that the agent has installed, according to its log.
 fn certificates(agent: &TestAgent) -> usize {
-    agent.log().matches("certificate in force").count()
+    agent.log().matches("installed a new certificate").count()
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_client_with_the_ca_and_the_key_joins_a_strict_cluster_and_survives_its_rest
     client.write("a", "1");
     assert_eq!(client.read("a").as_deref(), Some("1"));
     assert!(!client.log().contains("no CA is configured"));
-    // a client without any certificate is not served
+    // RPCs from a client without a certificate fail.
     let bare = format!(
         "encrypt = {KEY:?} tls {{ internal_rpc {{ ca_file = {:?} verify_outgoing = true }} }}",
         authority.file()
@@ -76,7 +76,7 @@ fn a_client_with_the_ca_and_the_key_joins_a_strict_cluster_and_survives_its_rest
         server.wait_ready();
     }
     cluster.leader();
-    wait_until("an answer through restarted servers", || client.ask("/v1/kv/a?raw").is_some_and(|a| a.text() == "1"));
+    wait_until("a response through restarted servers", || client.ask("/v1/kv/a?raw").is_some_and(|a| a.text() == "1"));
     assert_eq!(certificates(&client), 1, "the certificate is still good");
 }
 
@@ -89,12 +89,12 @@ fn a_client_that_knows_no_ca_believes_the_first_answer_and_says_so() {
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     client.write("a", "1");
     assert!(client.log().contains("no CA is configured"));
-    // from then on it knows whom to believe
+    // From then on, the client verifies servers against the CA that it received.
     cluster.servers[0].kill();
     let stranger = Authority::new("other");
     files_of(&authority, "dc1-server").replace_by(&stranger.make("s", &["server.dc1.consul"], Life::Valid));
     cluster.servers[0].restart_member();
-    wait_until("the reason", || {
+    wait_until("the verification error", || {
         client.ask("/v1/kv/a").is_some_and(|answer| answer.text().contains("certificate signed by unknown authority"))
     });
 }
@@ -113,7 +113,7 @@ fn https_of_the_client_shows_the_certificate_with_the_names_that_it_wanted() {
     let uri = parsed.uris()[0];
     assert!(uri.starts_with("spiffe://") && uri.ends_with(".consul/agent/client/dc/dc1/id/c1"), "{uri}");
     let roots = client.get("/v1/agent/connect/ca/roots").json();
-    assert!(uri.contains(roots["TrustDomain"].as_str().expect("text")));
+    assert!(uri.contains(roots["TrustDomain"].as_str().expect("a string")));
 }
 
 #[test]
@@ -123,8 +123,8 @@ fn a_client_needs_the_permission_to_write_its_node() {
     let text = handing_out(&authority, "dc1");
     let cluster = cluster_with(1, |builder| builder.acl().file("tls.hcl", &text));
     let refused = cluster.client("c1").file("tls.hcl", &format!("{}\n{acl}", asking(&authority))).no_wait().start();
-    wait_until("the refusal", || refused.log().contains("lacks permission 'node:write' on \\\"c1\\\""));
-    assert!(refused.ask("/v1/agent/self").is_none(), "it has not started");
+    wait_until("the permission error", || refused.log().contains("lacks permission 'node:write' on \\\"c1\\\""));
+    assert!(refused.ask("/v1/agent/self").is_none(), "the agent must not start");
     drop(refused);
     let (_, secret) =
         cluster.servers[0].token("node \"c2\" { policy = \"write\" } agent \"c2\" { policy = \"write\" }");
@@ -134,23 +134,23 @@ fn a_client_needs_the_permission_to_write_its_node() {
     wait_until("the client in the catalog", || cluster.servers[0].health_of_node("c2") == "passing");
     drop(client);
     let other = named("c3").no_wait().start();
-    wait_until("the refusal", || other.log().contains("lacks permission 'node:write' on \\\"c3\\\""));
+    wait_until("the permission error", || other.log().contains("lacks permission 'node:write' on \\\"c3\\\""));
 }
 
 #[test]
 fn a_client_that_has_nobody_to_ask_says_so() {
     let mut agent = member("c1").file("tls.hcl", "auto_encrypt { tls = true }").no_wait().start();
     assert_eq!(agent.wait_exit(), Some(1));
-    assert!(agent.log().contains("there is nobody to ask for a certificate; set retry_join"), "{}", agent.log());
+    assert!(agent.log().contains("no server to request a certificate from; set retry_join"), "{}", agent.log());
 }
 
-/// A text as msgpack has it.
+/// Encodes a msgpack string.
 fn text(text: &str) -> Vec<u8> {
     let length = u16::try_from(text.len()).expect("short");
     [&[0xda][..], &length.to_be_bytes(), text.as_bytes()].concat()
 }
 
-/// The bytes of a call.
+/// Encodes an RPC request.
 fn call(method: &str, fields: &[(&str, &str)]) -> Vec<u8> {
     let mut bytes = [&[0x82][..], &text("Seq"), &[1], &text("ServiceMethod"), &text(method)].concat();
     bytes.push(0x80 | u8::try_from(fields.len()).expect("few"));
@@ -158,14 +158,15 @@ fn call(method: &str, fields: &[(&str, &str)]) -> Vec<u8> {
     bytes
 }
 
-/// What a server answers on a connection of this type.
+/// Sends `bytes` over TLS after the plaintext prefix `before`, and returns the server's response.
 fn answer(port: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], bytes: &[u8]) -> String {
     let mut tls = Tls::connect(config, port, "server.dc1.consul", before).expect("a handshake");
     tls.send(bytes).expect("sent");
     let mut read = Vec::new();
     let mut piece = [0; 16_384];
-    // a method that is not there ends the connection; others leave it open
-    const ENDS: [&str; 3] = ["VerifyServerHostname", "check client has same", "that only servers have"];
+    // An unknown method closes the connection. Other calls leave it open, so stop at a known
+    // ending.
+    const ENDS: [&str; 3] = ["VerifyServerHostname", "check client has same", "reserved for servers"];
     while let Ok(length @ 1..) = tls.receive(&mut piece) {
         read.extend_from_slice(&piece[..length]);
         let text = String::from_utf8_lossy(&read);
@@ -176,7 +177,8 @@ fn answer(port: &str, config: &std::sync::Arc<rustls::ClientConfig>, before: &[u
     String::from_utf8_lossy(&read).into_owned()
 }
 
-/// A request for a certificate of this node with these DNS names, made by another library, and its key.
+/// Generates a key and a CSR for `node` with these DNS names, using rcgen as an independent
+/// implementation.
 fn request_for(node: &str, dns: &[&str]) -> (String, rcgen::KeyPair) {
     let key = rcgen::KeyPair::generate().expect("a key");
     let names: Vec<String> = dns.iter().map(|name| (*name).to_owned()).collect();
@@ -200,18 +202,18 @@ fn those_who_come_for_a_certificate_get_nothing_else_and_it_opens_no_door_of_ser
     let mut lying = call("AutoEncrypt.Sign", &[]);
     lying.pop();
     lying.extend([0xdb, 0, 16, 0, 0]);
-    assert_eq!(answer(&port, &nobody, &[7], &lying), "", "a request of a mebibyte is not waited for");
+    assert_eq!(answer(&port, &nobody, &[7], &lying), "", "a 1 MiB request is rejected without being read");
     let (csr, key) = request_for("c9", &["localhost"]);
     let sign = |dc: &str, csr: &str| call("AutoEncrypt.Sign", &[("Datacenter", dc), ("CSR", csr), ("Token", "")]);
     let elsewhere = answer(&port, &nobody, &[7], &sign("dc2", &csr));
     assert!(elsewhere.contains("mismatched datacenter (client_dc='dc2' server_dc='dc1')"), "{elsewhere}");
     for name in ["server.dc1.consul", "s1.server.dc1.consul", "*.dc1.consul"] {
         let refusal = answer(&port, &nobody, &[7], &sign("dc1", &request_for("c9", &[name]).0));
-        assert!(refusal.contains("a name that only servers have"), "{name}: {refusal}");
+        assert!(refusal.contains("a name reserved for servers"), "{name}: {refusal}");
     }
     let config = answer(&port, &nobody, &[7], &call("AutoConfig.InitialConfiguration", &[]));
     assert!(!config.contains("BEGIN"), "{config}");
-    // the certificate itself
+    // A valid request returns a certificate.
     let reply = answer(&port, &nobody, &[7], &sign("dc1", &csr));
     let issued = reply.split("CertPEM").nth(1).expect("a certificate");
     let (start, end) =
@@ -227,14 +229,14 @@ fn those_who_come_for_a_certificate_get_nothing_else_and_it_opens_no_door_of_ser
         tls.send(&ping).is_ok() && tls.receive(&mut [0; 64]).is_ok_and(|length| length > 0)
     };
     assert!(pong(&holder), "a session is served");
-    assert!(!pong(&nobody), "without the certificate it is not");
+    assert!(!pong(&nobody), "a session requires the certificate");
     let mut tls = Tls::connect(&holder, &port, "server.dc1.consul", &[3]).expect("a handshake");
     tls.send(&[16, 1, 0, 1, b'x', 0, 0]).expect("sent");
-    assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "no link of the consensus");
-    wait_until("the refusal", || {
+    assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "Raft connections are rejected");
+    wait_until("the rejection in the log", || {
         cluster.servers[0].log().contains("AuthorizeServerConn failed certificate validation")
     });
-    // the first certificate is not handed out where others are served
+    // `AutoEncrypt.Sign` is not available on regular RPC connections.
     let usual = answer(&port, &holder, &[3], &[&[0][..], &sign("dc1", &csr)].concat());
     assert!(usual.contains("rpc: can't find"), "{usual}");
 }
@@ -245,7 +247,7 @@ fn an_agent_with_such_a_certificate_does_not_pass_for_a_server() {
     let cluster = handing_cluster(&authority, 1, "");
     let client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
-    // who is asked for a certificate must have a server's: this listener has one of the right name and a strange authority
+    // This listener has a certificate with the right server name, but from an untrusted CA.
     let stranger = Authority::new("other");
     let files = stranger.make("dc1-server", &["server.dc1.consul", "localhost"], Life::Valid);
     let server =
@@ -266,14 +268,14 @@ fn an_agent_with_such_a_certificate_does_not_pass_for_a_server() {
         }
     });
     let asks = member("c2").retry_join(&[address]).file("tls.hcl", &asking(&authority)).no_wait().start();
-    wait_until("the reason", || asks.log().contains("certificate signed by unknown authority"));
+    wait_until("the verification error", || asks.log().contains("certificate signed by unknown authority"));
     assert_eq!(certificates(&asks), 0);
 }
 
 #[test]
 fn certificates_are_renewed_before_they_end_and_nothing_is_interrupted() {
     let authority = Authority::new("one");
-    // leaves begin a minute early: ten seconds are left of them
+    // Leaf certificates are backdated by one minute, which leaves ten seconds of validity.
     let short = "connect { ca_config { leaf_cert_ttl = \"70s\" skip_validate = true } }";
     let mut cluster = handing_cluster(&authority, 1, short);
     let client = cluster.client("c1").file("tls.hcl", &asking(&authority)).start();
@@ -282,24 +284,24 @@ fn certificates_are_renewed_before_they_end_and_nothing_is_interrupted() {
     let index = client.get("/v1/kv/a").index();
     let waiter = {
         let (address, target) = (client.http_address(), format!("/v1/kv/a?raw&wait=50s&index={index}"));
-        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     let first = std::time::Instant::now();
     wait_until("several renewals", || certificates(&client) > 4 && first.elapsed().as_secs() > 11);
     client.write("a", "2");
     assert_eq!(waiter.join().expect("the waiter ends").text(), "2");
-    // the first certificate has ended: new connections are made with the last one
+    // The first certificate has expired, so new connections must use the latest one.
     cluster.servers[0].kill();
     cluster.servers[0].restart_member();
-    wait_until("an answer", || client.ask("/v1/kv/a?raw").is_some_and(|answer| answer.text() == "2"));
-    // while the servers are away for longer than a life, everything begins again
+    wait_until("a response", || client.ask("/v1/kv/a?raw").is_some_and(|answer| answer.text() == "2"));
+    // If the servers are down until the certificate expires, the client bootstraps again.
     cluster.servers[0].kill();
     wait_until("a failed renewal", || client.log().contains("failed to renew the certificate"));
-    wait_until("the end of the certificate", || {
+    wait_until("the certificate to expire", || {
         client.log().contains("No servers successfully responded to the auto-encrypt")
     });
     cluster.servers[0].restart_member();
-    wait_until("an answer", || client.ask("/v1/kv/a?raw").is_some_and(|answer| answer.text() == "2"));
+    wait_until("a response", || client.ask("/v1/kv/a?raw").is_some_and(|answer| answer.text() == "2"));
 }
 
 #[test]
@@ -320,7 +322,7 @@ fn a_secondary_datacenter_signs_with_an_intermediate_of_the_primary() {
     client.write("a", "1");
 }
 
-/// The settings in words that old versions know as well.
+/// Returns TLS settings in the legacy top-level syntax, which old Consul versions also accept.
 fn old_words(authority: &Authority, files: Option<&Files>) -> String {
     let own =
         files.map(|files| format!("cert_file = {:?}\nkey_file = {:?}\nverify_incoming = true", files.cert, files.key));

@@ -1,5 +1,6 @@
-//! Input that must be refused in words, without harm to what is stored or running. Configuration files are in `config`,
-//! packets in `dns`, archives in `durability`, sizes in `http`.
+//! Invalid input must be rejected with a clear error and without side effects. See also `config`
+//! for configuration files, `dns` for packets, `durability` for snapshots and `http` for size
+//! limits.
 
 use crate::support::*;
 use serde_json::json;
@@ -42,7 +43,8 @@ fn filter_expressions_are_refused_with_the_reason() {
     assert!(stderr(&output).contains("Selector \"Bogus\" is not valid"), "{}", stderr(&output));
 }
 
-/// Whatever a user writes: an answer is about the request, and not about the words in it.
+/// Errors are classified by type, so an error message echoed from user input must not change the
+/// status or cause a retry.
 #[test]
 fn words_of_errors_in_a_request_decide_nothing() {
     let agent = dev().start();
@@ -68,7 +70,7 @@ fn words_of_errors_in_a_request_decide_nothing() {
         assert_eq!((unknown.status, unknown.text().as_str()), (500, "No path to datacenter"));
         let filtered = agent.get(&format!("/v1/catalog/nodes?filter=%22{escaped}%22"));
         assert!(matches!(filtered.status, 400 | 500), "{} {}", filtered.status, filtered.text());
-        assert!(start.elapsed() < Duration::from_secs(5), "somebody asked again because of {words:?}");
+        assert!(start.elapsed() < Duration::from_secs(5), "the request was retried because of {words:?}");
     }
 }
 
@@ -173,10 +175,10 @@ fn bodies_and_parameters_are_refused_with_their_texts() {
     assert_eq!(agent.get("/v1/agent/services").json(), serde_json::json!({}));
 }
 
-/// The directory belongs to somebody else and may not be written. Run as root, the agent is started as `nobody`.
+/// The directory is not writable by the agent. As root, the test runs the agent as UID 65534.
 #[test]
 fn a_data_directory_of_another_user_is_named() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mode = |path: &std::path::Path, mode| {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("permissions")
     };
@@ -184,7 +186,7 @@ fn a_data_directory_of_another_user_is_named() {
     if fs::hard_link(BINARY, &binary).is_err() {
         fs::copy(BINARY, &binary).expect("a copy that others can reach");
     }
-    fs::create_dir(&data).expect("a folder");
+    fs::create_dir(&data).expect("a directory");
     mode(dir.path(), 0o755);
     mode(&data, 0o555);
     let mut command = Command::new(&binary);

@@ -1,21 +1,22 @@
-//! Blocking queries, consistency modes and the options of reads, on every endpoint that has them.
+//! Blocking queries, consistency modes and read options, on every endpoint that supports them.
 
 use crate::support::*;
 use serde_json::json;
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
-/// Sends a blocking read, and waits for its answer in a thread. By the time that others have been answered it waits at the server.
+/// Starts a blocking query and reads its response on a thread. A few other round trips give it time
+/// to reach the server.
 fn block(agent: &TestAgent, target: &str, index: u64) -> std::thread::JoinHandle<Response> {
     let join = if target.contains('?') { '&' } else { '?' };
     let mut stream = TcpStream::connect(agent.http_address()).expect("connected");
     let request = format!("GET {target}{join}index={index}&wait=1m HTTP/1.1\r\nHost: x\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("sent");
     (0..5).for_each(|_| drop(agent.get("/v1/status/leader")));
-    std::thread::spawn(move || read_response(&mut BufReader::new(stream), false).expect("an answer"))
+    std::thread::spawn(move || read_response(&mut BufReader::new(stream), false).expect("a response"))
 }
 
-/// What a write to these makes visible.
+/// Endpoints whose results the test changes.
 const WATCHED: [&str; 19] = [
     "/v1/catalog/nodes",
     "/v1/catalog/services",
@@ -115,7 +116,7 @@ fn readers_of_a_missing_node_wait_for_it_and_for_nothing_else() {
     }
 }
 
-/// Clients of configuration ask for one folder after the other, and most of them are empty.
+/// Configuration clients watch several prefixes in turn, and most of them are empty.
 #[test]
 fn readers_of_empty_folders_learn_of_changes_beside_them() {
     let agent = dev().start();
@@ -165,7 +166,7 @@ fn options_of_reads_shape_the_answer() {
         ("/v1/catalog/nodes?filter=rack+in+Meta+and+TaggedAddresses+is+not+empty", 1),
         ("/v1/catalog/nodes?filter=Node+!%3D+node1", 0),
         ("/v1/health/service/consul?near=_agent", 1),
-        ("/v1/health/service/consul?near=nobody&tag=x", 0),
+        ("/v1/health/service/consul?near=unknown&tag=x", 0),
         ("/v1/health/service/consul?filter=Service.Port+%3D%3D+8300", 1),
         ("/v1/health/state/passing?filter=%22serf%22+not+in+Name", 1),
     ];
@@ -177,7 +178,7 @@ fn options_of_reads_shape_the_answer() {
     assert_eq!((compact.as_str(), pretty.as_str()), ("[\"dc1\"]", "[\n    \"dc1\"\n]\n"));
 }
 
-/// What waits keeps little of its connection; nothing of that may be seen on it.
+/// Connections are parked during a blocking query, which must be invisible to the client.
 #[test]
 fn a_connection_goes_on_after_its_waits() {
     let agent = dev().start();
@@ -188,24 +189,25 @@ fn a_connection_goes_on_after_its_waits() {
         agent.put_ok("/v1/kv/k", format!("before {round}"));
         let index = agent.get("/v1/kv/k").index();
         let waiting = ask(&format!("/v1/kv/k?raw&index={index}"), "");
-        // the next request is there before the answer to this one, at once or later, whole or in part
+        // Pipeline the next request before the response: none, part or all of it in the first
+        // write.
         let next = ask("/v1/kv/k?keys", "");
         let early = next.split_at([0, 10, next.len()][round]);
         (&stream).write_all((waiting + early.0).as_bytes()).expect("sent");
-        // the query waits by the time that others have been answered; should it not, its answer is the same
+        // A few round trips give the query time to block. If it has not, the response is the same.
         (0..5).for_each(|_| drop(agent.get("/v1/kv/k")));
         (&stream).write_all(early.1.as_bytes()).expect("sent");
         agent.put_ok("/v1/kv/k", format!("after {round}"));
-        let changed = read_response(&mut reader, false).expect("the answer");
+        let changed = read_response(&mut reader, false).expect("the response");
         assert_eq!((changed.status, changed.text()), (200, format!("after {round}")));
         assert!(changed.index() > index);
-        assert_eq!(read_response(&mut reader, false).expect("the next answer").json(), json!(["k"]));
+        assert_eq!(read_response(&mut reader, false).expect("the next response").json(), json!(["k"]));
     }
     let index = agent.get("/v1/kv/k").index();
     (&stream)
         .write_all(ask(&format!("/v1/kv/k?index={index}&wait=10ms"), "Connection: close\r\n").as_bytes())
         .expect("sent");
-    let last = read_response(&mut reader, false).expect("the last answer");
+    let last = read_response(&mut reader, false).expect("the last response");
     assert_eq!((last.status, last.header("connection")), (200, Some("close")));
-    assert_eq!(reader.read(&mut [0]).expect("an end"), 0);
+    assert_eq!(reader.read(&mut [0]).expect("EOF"), 0);
 }

@@ -1,4 +1,4 @@
-//! The bodies of requests: what they may take, and that every client reads the answer to one that is refused.
+//! Request body limits, and delivery of error responses to clients that are still uploading.
 
 use crate::limits::{counting, exceeded};
 use crate::support::*;
@@ -12,7 +12,7 @@ fn connect(agent: &TestAgent) -> TcpStream {
     stream
 }
 
-/// A request whose body has this length, or comes in chunks.
+/// Encodes a request with a body of `length` bytes, optionally chunked.
 fn upload(line: &str, headers: &str, length: usize, chunked: bool) -> Vec<u8> {
     let framing = if chunked { "Transfer-Encoding: chunked".to_owned() } else { format!("Content-Length: {length}") };
     let mut bytes = format!("{line} HTTP/1.1\r\nHost: x\r\n{headers}{framing}\r\n\r\n").into_bytes();
@@ -52,11 +52,11 @@ fn who_sends_all_before_reading_gets_the_answer_of_a_refused_request() {
         assert_eq!((answer.status, answer.header("connection")), (status, Some("close")), "{what}: {}", answer.text());
         assert_eq!(reader.read(&mut [0]).unwrap_or_else(|error| panic!("{what}: {error}")), 0, "{what}");
     }
-    // headers that are too long, with more behind them
+    // Oversized headers, followed by more data.
     let mut stream = connect(&agent);
     let long = format!("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nX-Long: {}\r\n\r\n", "x".repeat(LARGE));
-    stream.write_all(long.as_bytes()).expect("all of it is taken");
-    assert_eq!(read_response(&mut BufReader::new(&stream), false).expect("an answer").status, 431);
+    stream.write_all(long.as_bytes()).expect("the whole request is consumed");
+    assert_eq!(read_response(&mut BufReader::new(&stream), false).expect("a response").status, 431);
     assert_eq!(agent.get("/v1/kv/?keys").json(), serde_json::json!([]), "nothing was written");
 }
 
@@ -72,7 +72,7 @@ fn a_connection_outlives_a_refusal_when_little_is_left_to_read() {
         ("PUT /v1/kv/a", true, 200),
     ] {
         stream.write_all(&upload(line, "", 0x10000, chunked)).expect("sent");
-        let answer = read_response(&mut reader, false).expect("an answer");
+        let answer = read_response(&mut reader, false).expect("a response");
         assert_eq!((answer.status, answer.header("connection")), (status, None), "{line}");
     }
 }
@@ -87,10 +87,10 @@ fn the_bodies_of_a_client_have_a_sum_and_strangers_send_small_ones_alone() {
             "PUT /v1/kv/{number} HTTP/1.1\r\nHost: x\r\nX-Consul-Token: {token}\r\nContent-Length: 33000000\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).expect("sent");
-        stream.write_all(&vec![b'x'; 30 << 20]).expect("taken");
+        stream.write_all(&vec![b'x'; 30 << 20]).expect("sent");
         stream
     };
-    let answer = |stream: &TcpStream| read_response(&mut BufReader::new(stream), false).expect("an answer");
+    let answer = |stream: &TcpStream| read_response(&mut BufReader::new(stream), false).expect("a response");
     for number in 0..10 {
         let unknown = answer(&half("73e8cbc5-4ef1-4b43-a5a6-61f2d3a1d4b8", number));
         assert_eq!((unknown.status, unknown.text().contains("ACL not found")), (403, true), "{}", unknown.text());
@@ -99,19 +99,19 @@ fn the_bodies_of_a_client_have_a_sum_and_strangers_send_small_ones_alone() {
     let waiting = [1, 2, 3, 4].map(|number| half(MANAGEMENT, number));
     let refused = answer(&half(MANAGEMENT, 5));
     assert_eq!(refused.status, 503);
-    assert_eq!(refused.text(), "Too many request bodies under way, please try again later");
+    assert_eq!(refused.text(), "Too many request bodies in flight, please try again later");
     assert!(exceeded(&agent, "http.bodies") >= 1);
-    agent.put_ok("/v1/kv/small", "passes all the same");
+    agent.put_ok("/v1/kv/small", "still accepted");
     drop(waiting);
-    wait_until("room again", || agent.put("/v1/kv/large", vec![b'x'; 30 << 20]).status == 200);
+    wait_until("the budget to be released", || agent.put("/v1/kv/large", vec![b'x'; 30 << 20]).status == 200);
 }
 
 #[test]
 fn the_limit_of_a_value_holds_for_chunked_bodies() {
     let agent = counting().start();
     let mut stream = connect(&agent);
-    stream.write_all(&upload("PUT /v1/kv/a", "", 0x90000, true)).expect("taken");
-    let refused = read_response(&mut BufReader::new(&stream), false).expect("an answer");
+    stream.write_all(&upload("PUT /v1/kv/a", "", 0x90000, true)).expect("sent");
+    let refused = read_response(&mut BufReader::new(&stream), false).expect("a response");
     assert_eq!(refused.status, 413);
     assert!(refused.text().starts_with("Request body too large, max size: 524288 bytes."), "{}", refused.text());
     assert!(exceeded(&agent, "limits.kv_max_value_size") >= 1);
@@ -135,14 +135,14 @@ fn answers_that_nobody_reads_have_a_sum() {
     let mut unread: Vec<_> = (0..9).map(ask).collect();
     assert_eq!(ask(9).1, "503");
     let refused = agent.get("/v1/kv/9?raw");
-    assert_eq!(refused.text(), "Too much of earlier answers has not been read yet, please try again later");
+    assert_eq!(refused.text(), "Too much response data has not been read yet, please try again later");
     assert!(exceeded(&agent, "http.answers") >= 2);
     unread.extend((0..9).map(ask));
-    assert!(unread.iter().all(|(_, status)| status == "200"), "what is there already can be had again");
+    assert!(unread.iter().all(|(_, status)| status == "200"), "responses already in memory are shared");
     assert_eq!(agent.get("/v1/kv/small?raw").text(), "x");
     let write = r#"[{"KV":{"Verb":"set","Key":"t","Value":""}}]"#;
     assert_eq!((agent.put("/v1/txn", write).status, agent.get("/v1/kv/t").status), (503, 404), "nothing is written");
     drop(unread);
-    wait_until("room again", || agent.get("/v1/kv/9?raw").status == 200);
+    wait_until("the budget to be released", || agent.get("/v1/kv/9?raw").status == 200);
     agent.put_ok("/v1/txn", write);
 }

@@ -1,11 +1,12 @@
-//! The agent cache: `?cached`, `Age`, `X-Cache`, `Cache-Control`, and answers while the servers are away.
+//! The agent cache: `?cached`, `Age`, `X-Cache`, `Cache-Control`, and serving during a server
+//! outage.
 
 use crate::support::cluster::*;
 use crate::support::*;
 
 const WEB: &str = r#"{"Name":"web","Port":80}"#;
 
-/// `X-Cache`, and whether there is an age.
+/// Returns `X-Cache` and whether `Age` is present.
 fn cache(answer: &Response) -> (Option<&str>, bool) {
     (answer.header("x-cache"), answer.header("age").is_some())
 }
@@ -14,7 +15,7 @@ const NONE: (Option<&str>, bool) = (None, false);
 const MISS: (Option<&str>, bool) = (Some("MISS"), false);
 const HIT: (Option<&str>, bool) = (Some("HIT"), true);
 
-/// Endpoints and what their first and second cached answers say.
+/// Endpoints, and whether each supports `?cached`.
 const ENDPOINTS: [(&str, bool); 9] = [
     ("/v1/catalog/datacenters", true),
     ("/v1/catalog/services", true),
@@ -68,7 +69,7 @@ fn cached_reads_follow_the_catalog_without_asking_again() {
     let index = agent.get(target).index();
     let waiter = {
         let (address, target) = (agent.http_address(), format!("{target}&index={index}&wait=30s"));
-        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     agent.put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":81}"#);
     let woken = waiter.join().expect("the waiter ends");
@@ -127,7 +128,7 @@ fn a_client_agent_answers_from_its_cache_while_the_servers_are_away() {
     assert_eq!(client.get("/v1/health/service/web").status, 500);
     assert_eq!(client.resolve("web.service.consul.").map(|found| found.len()), Some(1));
     cluster.servers[0].restart();
-    wait_until("contact again", || client.get(target).header("age") == Some("0"));
+    wait_until("the cache to reconnect", || client.get(target).header("age") == Some("0"));
 }
 
 #[test]
@@ -146,8 +147,8 @@ fn a_kept_answer_is_not_for_a_token_that_was_taken_away() {
     assert_eq!(server.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
     let refused = |answer: &Response| answer.status == 403 && answer.text().ends_with("ACL not found");
     let answer = server.send_as(&secret, "GET", "/v1/health/service/web?cached", "");
-    assert!(refused(&answer), "at once on the server: {}", answer.text());
-    wait_until("the refusal on the client agent", || {
+    assert!(refused(&answer), "the server denies immediately: {}", answer.text());
+    wait_until("the denial on the client agent", || {
         refused(&client.send_as(&secret, "GET", "/v1/health/service/web?cached", ""))
     });
 }

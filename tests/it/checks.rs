@@ -1,11 +1,12 @@
-//! Checks of every kind, registered over HTTP with a real agent: what the agent and the catalog say about them.
+//! Health checks of every type, registered over HTTP, and their status in the agent and the
+//! catalog.
 
 use crate::support::*;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpListener, UdpSocket};
 
-/// An agent that runs scripts, without a Docker engine.
+/// Starts an agent with script checks enabled.
 fn agent() -> TestAgent {
     dev().arg("-enable-script-checks").start()
 }
@@ -20,12 +21,12 @@ fn register(agent: &TestAgent, id: &str, mut definition: Value) {
     agent.put_ok("/v1/agent/check/register", definition.to_string());
 }
 
-/// The agent's view of a check.
+/// Returns the agent's local state of a check.
 fn check(agent: &TestAgent, id: &str) -> Value {
     agent.get("/v1/agent/checks").json()[id].clone()
 }
 
-/// Waits until a check has an output that `wanted` accepts, and returns the check.
+/// Waits until `predicate` accepts a check's output, and returns the check.
 #[track_caller]
 fn wait_for_output(agent: &TestAgent, id: &str, wanted: impl Fn(&str) -> bool) -> Value {
     let mut last = Value::Null;
@@ -52,7 +53,7 @@ fn expect(agent: &TestAgent, cases: &[(&str, Value, &str, String)]) {
     }
 }
 
-/// A port that is taken as long as the socket lives, and where nobody listens.
+/// Reserves a port without listening on it, for as long as the socket lives.
 fn closed_port() -> (tokio::net::TcpSocket, String) {
     let socket = tokio::net::TcpSocket::new_v4().expect("socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
@@ -60,7 +61,7 @@ fn closed_port() -> (tokio::net::TcpSocket, String) {
     (socket, address)
 }
 
-/// Answers each request with the status line that its path names, and the path as body.
+/// Starts an HTTP server whose status depends on the path and whose body is the path.
 fn http_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("listener");
     let address = listener.local_addr().expect("address").to_string();
@@ -84,7 +85,7 @@ fn http_server() -> String {
     address
 }
 
-/// A gRPC health service: `web` serves, `down` does not.
+/// Starts a gRPC health server on which `web` is serving and `down` is not.
 fn health_server() -> String {
     let (send, receive) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
@@ -160,8 +161,8 @@ fn every_network_check_tells_what_it_found() {
     for (id, kind) in [("http", "http"), ("tcp", "tcp"), ("udp", "udp"), ("grpc", "grpc"), ("h2ping", "h2ping")] {
         assert_eq!(check(&agent, id)["Type"], kind);
     }
-    // The catalog learns the status at once.
-    wait_until("the catalog to know", || {
+    // Status changes are synced to the catalog immediately.
+    wait_until("the status in the catalog", || {
         let rows = agent.get("/v1/health/node/node1").json();
         rows.as_array().is_some_and(|rows| rows.iter().any(|row| row["CheckID"] == "tcp" && row["Status"] == "passing"))
     });
@@ -204,7 +205,7 @@ fn scripts_need_permission() {
         "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
     );
     assert_eq!(check(&agent, "s"), Value::Null);
-    // What the configuration brings may run with the local permission alone.
+    // Script checks from config files only need `-enable-local-script-checks`.
     let local = dev()
         .arg("-enable-local-script-checks")
         .file("check.json", &json!({"check": {"name": "s", "args": ["echo", "hi"], "interval": "1s"}}).to_string())
@@ -248,7 +249,7 @@ fn ttl_checks_follow_their_clients_and_expire() {
 fn a_killed_agent_keeps_its_healthy_services_in_discovery() {
     let mut agent = server().arg("-enable-script-checks").start();
     let hold = agent.dir.join("hold");
-    // After the restart the script does not end: what is said of the service then is what was known before.
+    // After the restart the script hangs, so the status can only come from persisted state.
     let script = format!("test ! -e {} || exec sleep 1000; echo fine", hold.display());
     let service = |name: &str, check: Value| json!({"Name": name, "Check": check}).to_string();
     let active = json!({"CheckID": "active", "Args": ["/bin/sh", "-c", script], "Interval": "1s", "Timeout": "900s"});
@@ -278,11 +279,11 @@ fn a_killed_agent_keeps_its_healthy_services_in_discovery() {
 #[test]
 fn a_new_check_tells_the_catalog_at_once_why_it_fails() {
     let agent = agent();
-    // Critical is what a check begins with: the status does not change.
-    register(&agent, "broken", json!({"Args": ["/bin/sh", "-c", "echo no room; exit 2"]}));
+    // Checks start as critical, so only the output changes.
+    register(&agent, "broken", json!({"Args": ["/bin/sh", "-c", "echo disk full; exit 2"]}));
     wait_until("the reason in the catalog", || {
         let rows = agent.get("/v1/health/state/critical").json();
-        rows.as_array().is_some_and(|rows| rows.iter().any(|row| row["Output"] == "no room\n"))
+        rows.as_array().is_some_and(|rows| rows.iter().any(|row| row["Output"] == "disk full\n"))
     });
 }
 
@@ -322,7 +323,7 @@ fn the_one_check_of_a_service_is_none_when_it_says_nothing() {
         let answer = agent.put("/v1/agent/service/register", service.to_string());
         assert_eq!(answer.status, status, "{service}: {}", answer.text());
     }
-    // those that a sidecar has when it is given none
+    // The sidecar's default checks.
     let checks = agent.get("/v1/agent/checks").json();
     let of: Vec<_> = checks.as_object().expect("checks").values().map(|check| &check["ServiceID"]).collect();
     assert_eq!(of, ["web-sidecar-proxy"; 2]);

@@ -1,4 +1,4 @@
-//! The command line against a running agent: output bytes, exit codes, what goes to stderr.
+//! CLI commands against a running agent: stdout, stderr and exit codes.
 
 use crate::support::{TestAgent, dev, run_cli, stderr, stdout, wait_until};
 use serde_json::json;
@@ -50,7 +50,7 @@ fn keys_are_found_by_words_in_their_names() {
     assert_eq!(ok(&agent.cli(&["kv", "get", "-keys", "-contains=timeout WEB"])), "app/web/Timeout\n");
     assert_eq!(ok(&agent.cli(&["kv", "get", "-keys", "-contains=nothing", "app/"])), "");
     let alone = refused(&agent.cli(&["kv", "get", "-contains=web", "app/"]), 1);
-    assert!(alone.contains("-contains searches names of keys"), "{alone}");
+    assert!(alone.contains("-contains requires -keys"), "{alone}");
     let long = refused(&agent.cli(&["kv", "get", "-keys", &format!("-contains={}", "x".repeat(300))]), 1);
     assert!(long.contains("400 (Invalid contains: longer than 256 bytes)"), "{long}");
     let careless = agent.delete("/v1/kv/app/?recurse&contains=color");
@@ -62,27 +62,27 @@ fn health_tells_what_is_broken_and_scripts_can_wait_for_better_times() {
     let agent = agent();
     let register = |status: &str| {
         let check =
-            format!(r#"{{"Name":"answers","CheckID":"c","ServiceID":"web","Status":"{status}","Output":"503\nmore"}}"#);
+            format!(r#"{{"Name":"responds","CheckID":"c","ServiceID":"web","Status":"{status}","Output":"503\nmore"}}"#);
         let body = format!(r#"{{"Node":"web-1","Address":"10.0.0.7","Service":{{"Service":"web"}},"Check":{check}}}"#);
         agent.put_ok("/v1/catalog/register", body);
     };
     register("passing");
-    wait_until("a datacenter without a fault", || agent.cli(&["health"]).status.code() == Some(0));
+    wait_until("a healthy datacenter", || agent.cli(&["health"]).status.code() == Some(0));
     let calm = ok(&agent.cli(&["health"]));
-    assert!(calm.starts_with("dc1: 1 of 1 server healthy, node1 leads for "), "{calm}");
-    assert!(calm.ends_with("2 of 2 instances healthy\n\nNothing is broken.\n"), "{calm}");
+    assert!(calm.starts_with("dc1: 1 of 1 server healthy, node1 is leader for "), "{calm}");
+    assert!(calm.ends_with("2 of 2 instances healthy\n\nNo problems found.\n"), "{calm}");
     register("critical");
     let broken = agent.cli(&["health", "web"]);
     assert_eq!((broken.status.code(), stderr(&broken).as_str()), (Some(2), ""));
     let told = stdout(&broken);
     assert!(
-        told.contains("\ncritical  web, 1 of 1 instance: answers, for ") && told.ends_with("web-1: 503\n"),
+        told.contains("\ncritical  web, 1 of 1 instance: responds, for ") && told.ends_with("web-1: 503\n"),
         "{told}"
     );
-    assert_eq!(agent.cli(&["health", "consul"]).status.code(), Some(0), "that one is well");
+    assert_eq!(agent.cli(&["health", "consul"]).status.code(), Some(0), "the consul service is healthy");
     let json: serde_json::Value = serde_json::from_str(&stdout(&agent.cli(&["health", "-format=json"]))).expect("JSON");
     assert_eq!(json["Problems"][0]["Places"][0]["Output"], "503");
-    assert!(refused(&agent.cli(&["health", "nothing"]), 1).contains("No service is called \"nothing\""));
+    assert!(refused(&agent.cli(&["health", "nothing"]), 1).contains("Service \"nothing\" does not exist"));
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn services_of_a_file_come_and_go() {
     let unknown = refused(&agent.cli(&["services", "deregister", "-id=redis01"]), 1);
     assert!(unknown.contains("404 (Unknown service ID \"redis01\""), "{unknown}");
     let no_file = refused(&agent.cli(&["services", "deregister", "redis01"]), 1);
-    assert!(no_file.ends_with("\nArguments are files. For the service itself: -id=redis01\n"), "{no_file}");
+    assert!(no_file.ends_with("\nArguments must be files. To name a service directly, use -id=redis01\n"), "{no_file}");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn names_say_nothing_to_the_terminal() {
         "/v1/catalog/register",
         json!({ "Node": name, "Address": "10.0.0.1", "Service": { "Service": name } }).to_string(),
     );
-    // config entries take no such names, but their wildcards stand for what the catalog has
+    // Config entries reject such names, but a wildcard expands to names from the catalog.
     let exported = json!([{ "Name": "*", "Consumers": [{ "Peer": "east" }] }]);
     agent.put_ok(
         "/v1/config",
@@ -244,7 +244,7 @@ fn what_is_printed_as_a_table_is_to_be_had_as_json() {
     let agent = agent();
     ok(&agent.cli(&["kv", "put", "a/b", "1"]));
     ok(&agent.cli(&["maint", "-enable", "-reason=disk"]));
-    // words, where the answer has it, what stands there
+    // (arguments, JSON pointer, expected value)
     let cases: [(&[&str], &str, &str); 11] = [
         (&["members"], "/0/Name", "node1"),
         (&["info"], "/agent/check_monitors", "0"),
@@ -261,7 +261,7 @@ fn what_is_printed_as_a_table_is_to_be_had_as_json() {
     for (words, place, expected) in cases {
         let last: &[&str] = if words[0] == "kv" { &["-format=json", "a/b"] } else { &["-format=json"] };
         let words = [words, last].concat();
-        wait_until("the answer is there", || {
+        wait_until("the expected JSON value", || {
             let found = serde_json::from_str(&stdout(&agent.cli(&words))).unwrap_or(serde_json::Value::Null);
             let found = found.pointer(place).map(|found| found.as_str().map_or(found.to_string(), str::to_owned));
             found.as_deref() == Some(expected)
@@ -283,6 +283,6 @@ fn nobody_at_the_address_is_told_with_the_way_to_an_agent() {
     let expected = "Error querying Consul agent: Get \"http://127.0.0.1:1/v1/kv/a\": dial tcp 127.0.0.1:1: connect: connection refused\n";
     let said = refused(&output, 1);
     let advice = said.strip_prefix(expected).unwrap_or_else(|| panic!("{said}"));
-    assert!(advice.starts_with("Nobody listens there. 'tribune agent -dev' starts an agent"), "{advice}");
+    assert!(advice.starts_with("No agent is listening at that address. Start a development agent"), "{advice}");
     assert_eq!(advice.lines().count(), 1);
 }

@@ -1,11 +1,11 @@
-//! Client agents: they answer as servers do, keep local truth, and come and go.
+//! Client agents: RPC forwarding, local state, and joining, leaving and failing.
 
 use crate::support::cluster::*;
 use crate::support::*;
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 
-/// A service with a check that passes for as long as the agent runs.
+/// Returns a service with a check that passes while the agent runs.
 fn web(agent: &TestAgent) -> String {
     let check = format!(r#"{{"TCP":"{}","Interval":"100ms"}}"#, agent.http_address());
     format!(r#"{{"Name":"web","Port":80,"Tags":["primary"],"Check":{check}}}"#)
@@ -35,7 +35,7 @@ fn a_client_agent_answers_as_a_server_does() {
     let waiter = {
         let address = client.http_address();
         let target = format!("/v1/kv/through/client?raw&wait=30s&index={index}");
-        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     server.put_ok("/v1/kv/through/client", "changed");
     let woken = waiter.join().expect("the waiter ends");
@@ -130,7 +130,7 @@ fn signals_leave_or_not_as_configured() {
     for (name, ..) in cases {
         wait_until("the agent in the catalog", || server.health_of_node(name) == "passing");
     }
-    // what the agent itself registers comes a moment after what the leader registers for it
+    // The agent's anti-entropy sync comes shortly after the leader registers the node.
     for agent in &agents {
         wait_until("the agent's own registration", || agent.log().contains("Synced node info"));
     }
@@ -166,13 +166,13 @@ fn failed_members_are_forced_out_or_pruned() {
     server.wait_member("c2", "");
     wait_until("no node in the catalog", || !server.lists_node("c2"));
     if !testing_reference() {
-        let unknown = server.cli(&["force-leave", "nobody"]);
+        let unknown = server.cli(&["force-leave", "missing"]);
         assert_eq!(unknown.status.code(), Some(1));
         let message = stderr(&unknown);
-        assert!(message.contains("agent: No node found with name 'nobody'"), "{message}");
+        assert!(message.contains("agent: No node found with name 'missing'"), "{message}");
     }
     forced.restart_member();
-    wait_until("it is back", || server.health_of_node("c1") == "passing");
+    wait_until("the agent to rejoin", || server.health_of_node("c1") == "passing");
     server.wait_member("c1", "alive");
 }
 
@@ -193,7 +193,7 @@ fn a_client_without_servers_says_so_and_recovers_by_itself() {
     client.write("key", "1");
 
     server.kill();
-    wait_until("an error that names the trouble", || {
+    wait_until("a descriptive error", || {
         let answer = client.ask("/v1/catalog/nodes");
         answer.is_some_and(|answer| answer.status == 500 && !answer.text().trim().is_empty())
     });
@@ -224,7 +224,7 @@ fn a_rejoining_agent_remembers_its_cluster_after_leaving() {
         agent.restart_member();
     }
     server.wait_member("c1", "alive");
-    wait_until("it is back in the catalog", || server.health_of_node("c1") == "passing");
+    wait_until("the agent to return to the catalog", || server.health_of_node("c1") == "passing");
     assert_eq!(agents[1].members().len(), 1);
     assert_eq!(server.known_member("c2"), "left");
 }
@@ -242,12 +242,13 @@ fn members_that_stay_away_are_forgotten() {
     wait_until("no node in the catalog", || !server.lists_node("c1"));
 }
 
-/// Only servers are held to `server_rejoin_age_max`: a client agent has no state that could be too old.
+/// `server_rejoin_age_max` applies only to servers, because a client agent has no state that can go
+/// stale.
 #[test]
 fn a_client_agent_returns_after_any_time_and_keeps_no_mark_of_a_server() {
     let mut agent = member("c1").start();
     let mark = agent.dir.join("data/server_metadata.json");
-    assert!(!mark.exists(), "a client agent keeps the mark of a server");
+    assert!(!mark.exists(), "a client agent must not write server metadata");
     std::fs::write(&mark, r#"{"last_seen_unix": 1000000000}"#).expect("written");
     agent.restart_member();
 }
@@ -268,12 +269,12 @@ fn a_copied_machine_neither_takes_the_node_of_the_original_nor_keeps_others_out(
     let other = cluster.start_client("c2");
     wait_passing(&[server, &other], &["c1"]);
     assert!(!server.lists_node("copy"));
-    // who goes past gossip is refused as well
+    // Registering directly in the catalog is rejected too.
     let node = format!(r#"{{"ID":"{id}","Node":"copy","Address":"127.0.0.1"}}"#);
     let refused = server.put("/v1/catalog/register", &node);
     assert_eq!(refused.status, 500);
     assert!(refused.text().contains("belongs to node c1"), "{}", refused.text());
-    // a node that was renamed takes its id along: its old name is gone
+    // Once the original has failed, the node is renamed and its old name is removed.
     original.kill();
     wait_until("the node under its new name", || {
         server.health_of_node("copy") == "passing" && !server.lists_node("c1")
@@ -314,7 +315,7 @@ fn what_waits_for_a_change_outlives_the_loss_of_all_servers() {
     let index = client.get("/v1/kv/key").index();
     let waiter = {
         let (address, target) = (client.http_address(), format!("/v1/kv/key?raw&wait=60s&index={index}"));
-        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     cluster.servers[0].wait_for_blocked_query();
     cluster.servers[0].kill();

@@ -1,4 +1,4 @@
-//! Servers find each other, elect a leader and take in others.
+//! Cluster formation: joining, leader election, and adding and removing servers.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -14,11 +14,11 @@ fn three_servers_elect_a_leader_once_they_are_joined_by_hand() {
     for server in &cluster.servers {
         assert_eq!(server.get("/v1/status/leader").json(), "");
         assert_eq!(server.get("/v1/status/peers").json().as_array().map_or(0, Vec::len), 0);
-        wait_until("a word about the missing leader in the log", || {
+        wait_until("the missing leader to be logged", || {
             server.log().to_lowercase().contains("no cluster leader")
         });
     }
-    wait_until("a word about whom it waits for", || first.log().contains("1 of 3 servers known"));
+    wait_until("bootstrap progress to be logged", || first.log().contains("1 of 3 servers known"));
     let refused = first.put("/v1/kv/early", "1");
     assert_eq!((refused.status, refused.text().trim()), (500, "No cluster leader"));
     assert_eq!(first.get("/v1/kv/early?consistent").status, 500);
@@ -106,7 +106,8 @@ fn commands_show_the_cluster(cluster: &Cluster, leader: usize) {
 
 #[test]
 fn servers_named_by_ports_names_and_templates_are_joined() {
-    // on all addresses, so below the ports that the system gives to connections of other tests
+    // The port is bound on all addresses, so pick one below the ephemeral range that other tests
+    // use.
     let free =
         |port: &u16| TcpListener::bind(("0.0.0.0", *port)).is_ok() && UdpSocket::bind(("0.0.0.0", *port)).is_ok();
     let first_tried = 20_000 + (std::process::id() % 10_000) as u16;
@@ -167,7 +168,7 @@ fn leadership_moves_to_the_server_that_is_named() {
     let cluster = cluster(3);
     let follower = &cluster.servers[cluster.follower()];
     let id = follower.get("/v1/agent/self").json()["Config"]["NodeID"].as_str().expect("an id").to_owned();
-    // on a busy machine another one may be faster, which the command says
+    // On a busy machine another server may win the election, and the command then fails.
     let transferred = wait_for("a transfer", || {
         let asked = follower.cli(&["operator", "raft", "transfer-leader", &format!("-id={id}")]);
         asked.status.success().then(|| stdout(&asked))
@@ -180,7 +181,7 @@ fn leadership_moves_to_the_server_that_is_named() {
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("Failed to transfer leadership"), "{}", stderr(&unknown));
     cluster.servers[cluster.leader()].cli_ok(&["operator", "raft", "transfer-leader"]);
-    wait_until("somebody else leads", || {
+    wait_until("another server leads", || {
         cluster.leader_now().is_some_and(|leader| cluster.servers[leader].name != follower.name)
     });
     follower.write("after", "1");

@@ -1,5 +1,6 @@
-//! The same requests to a real Consul and to us: statuses and bodies must be equal after ids, indexes and addresses are
-//! masked. Runs when `CONSUL_BIN` names a binary; the tables hold what versions 1.8 and 1.21 agree on.
+//! Differential tests against Consul: the same requests must produce equal statuses and bodies
+//! after masking IDs, indexes and addresses. Requires `CONSUL_BIN`. The tables cover behavior on
+//! which Consul 1.8 and 1.21 agree.
 
 use crate::support::*;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
@@ -9,7 +10,7 @@ use serde_json::{Map, Value};
 /// Method, target, body. Run in order on fresh development agents.
 pub type Request = (&'static str, &'static str, &'static str);
 
-/// Fields that versions after 1.8 added, or that tell nothing but the version.
+/// Fields added after Consul 1.8, or that only reveal the version.
 const NEWER_FIELDS: &[&str] = &[
     "PeerName",
     "Interval",
@@ -45,7 +46,7 @@ const NEWER_FIELDS: &[&str] = &[
     "non_voter",
 ];
 
-/// Words that 1.8 uses for what newer versions say differently: (old, new).
+/// Messages that changed after Consul 1.8, as (old, new).
 const REWORDED: &[(&str, &str)] = &[
     ("Bad request: ", ""),
     ("Missing token ID", "Missing token AccessorID"),
@@ -503,14 +504,14 @@ const ACL: &[Request] = &[
     ("POST", "/v1/internal/acl/authorize", "{}"),
 ];
 
-/// Access control of both: everything but the ACL system is open, and a management token is known.
+/// ACL configuration for both agents: default allow, with a known management token.
 const ACL_ON: &str =
     r#"acl { enabled = true default_policy = "allow" tokens { master = "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5" } }"#;
 
-/// Starts both, or says why not.
+/// Starts Consul and Tribune, or prints why the test is skipped.
 fn pair() -> Option<(TestAgent, TestAgent)> {
     let Some(reference) = reference_binary() else {
-        println!("skipped: CONSUL_BIN names no reference binary");
+        println!("skipped: CONSUL_BIN names no Consul");
         return None;
     };
     Some((AgentBuilder::new(&reference, true).start(), dev().start()))
@@ -527,19 +528,19 @@ fn compare(reference: &TestAgent, ours: &TestAgent, table: &[Request], headers: 
         let expected = shape(reference, &reference.send_with(method, target, headers, body));
         let got = shape(ours, &ours.send_with(method, target, headers, body));
         if expected != got {
-            differences.push(format!("{method} {target} {body}\n  reference: {expected}\n  ours:      {got}"));
+            differences.push(format!("{method} {target} {body}\n  consul:  {expected}\n  tribune: {got}"));
         }
     }
     assert!(differences.is_empty(), "{} of {} differ:\n{}", differences.len(), table.len(), differences.join("\n"));
 }
 
-/// Status, content type, whether there is an index, and the masked body.
+/// Summarizes a response: status, content type, presence of an index, and the masked body.
 pub fn shape(agent: &TestAgent, answer: &Response) -> String {
     let body = match serde_json::from_slice::<Value>(&answer.body) {
         Ok(value) => masked(value, agent).to_string(),
         Err(_) => mask_text(&answer.text(), agent),
     };
-    // Older versions name no type where there is nothing to type.
+    // Older Consul versions omit the content type for an empty body.
     let kind = answer.header("content-type").filter(|_| !answer.body.is_empty()).unwrap_or("-");
     let indexed = answer.headers.contains_key("x-consul-index");
     let allow = answer.header("allow").unwrap_or("-");
@@ -548,7 +549,7 @@ pub fn shape(agent: &TestAgent, answer: &Response) -> String {
 
 fn masked(value: Value, agent: &TestAgent) -> Value {
     match value {
-        // A map of lists is one of tags by service; the reference walks a hash map to make the lists.
+        // A map of lists holds tags by service. Consul builds these lists in hash map order.
         Value::Object(mut fields) if !fields.is_empty() && fields.values().all(Value::is_array) => {
             for list in fields.values_mut().filter_map(Value::as_array_mut) {
                 list.sort_by_key(Value::to_string);
@@ -556,9 +557,9 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
             Value::Object(fields)
         }
         Value::Object(fields) => {
-            // Leader and agent both register the agent's own node: who comes first is a race.
+            // The leader and the agent race to register the agent's own node.
             let own = fields.get("Node").is_some_and(|node| node == "node1");
-            // a gateway gets them when it is told of its services
+            // A gateway gets virtual IPs later, when it is linked to its services.
             let has_virtual = ["TaggedAddresses", "ServiceTaggedAddresses"]
                 .iter()
                 .any(|name| fields.get(*name).is_some_and(is_virtual_address));
@@ -566,7 +567,7 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
             let kept = fields
                 .into_iter()
                 .filter(|(key, value)| !NEWER_FIELDS.contains(&key.as_str()) && !is_virtual_address(value))
-                // what kind of service is behind a gateway
+                // The kind of the service behind a gateway.
                 .filter(|(key, value)| key != "ServiceKind" || value != "service");
             let fields: Map<String, Value> = kept
                 .map(|(key, value)| match key.as_str() {
@@ -575,7 +576,7 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
                     "Index" => (key, "#".into()),
                     "version" => (key, "*".into()),
                     "CreateTime" | "ExpirationTime" => (key, "TIME".into()),
-                    // ids of linked rows go into it
+                    // The hash covers the IDs of linked objects.
                     "Hash" => (key, "HASH".into()),
                     "ServiceTags" if value.is_null() => (key, Value::Array(Vec::new())),
                     _ => (key.clone(), masked(value, agent)),
@@ -593,7 +594,7 @@ fn masked(value: Value, agent: &TestAgent) -> Value {
     }
 }
 
-/// Addresses of a service that hold nothing but the virtual one, which 1.8 does not know.
+/// Returns whether tagged addresses contain only the virtual IP, which Consul 1.8 lacks.
 fn is_virtual_address(value: &Value) -> bool {
     let is_virtual = |name: &String| name.starts_with("consul-virtual");
     value.as_object().is_some_and(|fields| !fields.is_empty() && fields.keys().all(is_virtual))
@@ -638,7 +639,7 @@ fn prepared_query_answers_are_those_of_the_reference() {
 #[test]
 fn access_control_answers_are_those_of_the_reference() {
     let Some(reference) = reference_binary() else {
-        println!("skipped: CONSUL_BIN names no reference binary");
+        println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let reference = AgentBuilder::new(&reference, true).file("acl.hcl", ACL_ON).start();
@@ -646,8 +647,8 @@ fn access_control_answers_are_those_of_the_reference() {
     compare(&reference, &ours, ACL, &[("X-Consul-Token", "5b1c7e9a-0d42-4f6b-8a53-c7e1d2f3a4b5")]);
 }
 
-/// Name and type, asked after [`NAMED`] was registered. Names that only stand above others are not here: the reference says that
-/// they do not exist.
+/// DNS queries to compare after [`REGISTRATIONS`] are applied. Empty non-terminals are left out
+/// because Consul returns NXDOMAIN for them.
 const DNS: &[(&str, RecordType)] = &[
     ("web.service.consul.", RecordType::A),
     ("web.service.consul.", RecordType::ANY),
@@ -686,7 +687,7 @@ const DNS: &[(&str, RecordType)] = &[
     ("nosuch.query.consul.", RecordType::A),
 ];
 
-/// What the DNS and command line tables need in the catalog.
+/// Catalog registrations needed by the DNS and CLI tables.
 const NAMED: &[&str] = &[
     r#"{"Node":"ext","Address":"10.0.0.9","NodeMeta":{"rack":"1"},"Service":{"Service":"web","Tags":["Primary"],"Port":80},"Check":{"Name":"c","Status":"passing","ServiceID":"web"}}"#,
     r#"{"Node":"ext","Address":"10.0.0.9","NodeMeta":{"rack":"1"},"Service":{"Service":"sick","Port":81},"Check":{"Name":"s","Status":"critical","ServiceID":"sick"}}"#,
@@ -712,11 +713,12 @@ fn prepared() -> Option<[TestAgent; 2]> {
     Some(agents)
 }
 
-/// Code, flags that matter, and the sorted answers and numbers of the other sections.
+/// Summarizes a DNS response: rcode, AA flag, sorted answer records and the size of the authority
+/// section.
 fn dns_shape(agent: &TestAgent, name: &str, kind: RecordType) -> String {
     let mut question = Message::new(7, MessageType::Query, OpCode::Query);
     question.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
-    let bytes = agent.dns_udp(&question.to_vec().expect("a packet")).expect("an answer");
+    let bytes = agent.dns_udp(&question.to_vec().expect("a packet")).expect("a response");
     let answer = Message::from_vec(&bytes).expect("a DNS message");
     let mut answers: Vec<String> =
         answer.answers.iter().map(|record| format!("{} {}", record.name, record.data)).collect();
@@ -738,7 +740,7 @@ fn dns_answers_are_those_of_the_reference() {
     for (name, kind) in DNS {
         let (expected, got) = (dns_shape(&reference, name, *kind), dns_shape(&ours, name, *kind));
         if expected != got {
-            differences.push(format!("{name} {kind}\n  reference: {expected}\n  ours:      {got}"));
+            differences.push(format!("{name} {kind}\n  consul:  {expected}\n  tribune: {got}"));
         }
     }
     assert!(differences.is_empty(), "{} of {} differ:\n{}", differences.len(), DNS.len(), differences.join("\n"));
@@ -801,10 +803,10 @@ fn command_outputs_are_those_of_the_reference() {
             let output = agent.cli(args);
             mask_text(&format!("{:?} out: {} err: {}", output.status.code(), stdout(&output), stderr(&output)), agent)
         });
-        // ours says besides where help is
+        // Tribune adds a pointer to the help.
         let got = got.split("\nSee 'tribune ").next().unwrap_or_default();
         if expected.trim_end() != got.trim_end() {
-            differences.push(format!("{args:?}\n  reference: {expected}\n  ours:      {got}"));
+            differences.push(format!("{args:?}\n  consul:  {expected}\n  tribune: {got}"));
         }
     }
     assert!(differences.is_empty(), "{} of {} differ:\n{}", differences.len(), COMMANDS.len(), differences.join("\n"));

@@ -1,14 +1,16 @@
-//! Config entries, intentions and discovery chains: the same requests to a real Consul and to us. Runs when `CONSUL_BIN` names a
-//! binary of version 1.15 or newer; before that much of it was not there or had other words.
+//! Differential tests of config entries, intentions and discovery chains against Consul. Requires
+//! `CONSUL_BIN` with version 1.15 or newer, because older versions lack features or use different
+//! messages.
 
 use crate::compare::mask_text;
 use crate::support::*;
 use serde_json::{Value, json};
 
-/// Oldest version that the tables hold for.
+/// The oldest Consul version for which the tables are valid.
 const OLDEST: (u32, u32) = (1, 15);
 
-/// Method, target, body; `{id}` is that of the last intention that got one. Run in order.
+/// Method, target and body, run in order. `{id}` is replaced by the most recently returned
+/// intention ID.
 type Request = (&'static str, &'static str, &'static str);
 
 const ENTRIES: &[Request] = &[
@@ -200,10 +202,10 @@ const INTENTIONS: &[Request] = &[
     ("GET", "/v1/connect/intentions", ""),
 ];
 
-/// Both agents; none without a binary that is new enough.
+/// Starts Consul and Tribune. Returns `None` without a recent enough Consul.
 fn pair() -> Option<[TestAgent; 2]> {
     let binary = reference_binary()?;
-    let version = std::process::Command::new(&binary).arg("version").output().expect("it runs");
+    let version = std::process::Command::new(&binary).arg("version").output().expect("a running process");
     let version = stdout(&version);
     let mut numbers = version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u32>().ok());
     let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
@@ -215,14 +217,14 @@ macro_rules! pair_or_skip {
         match pair() {
             Some(pair) => pair,
             None => {
-                println!("skipped: CONSUL_BIN names no reference binary that is new enough");
+                println!("skipped: CONSUL_BIN names no Consul of version 1.15 or newer");
                 return;
             }
         }
     };
 }
 
-/// Hides what differs from run to run.
+/// Masks values that differ between runs.
 fn masked(value: &Value, agent: &TestAgent) -> Value {
     match value {
         Value::Object(fields) => {
@@ -230,7 +232,8 @@ fn masked(value: &Value, agent: &TestAgent) -> Value {
                 let value = match key.as_str() {
                     "Hash" | "CreateIndex" | "ModifyIndex" | "CreatedAt" | "UpdatedAt" => json!("*"),
                     "LegacyCreateTime" | "LegacyUpdateTime" | "CustomizationHash" => json!("*"),
-                    // addresses that servers give to services, and what they say of routes: not there yet
+                    // Virtual IPs and route status are assigned asynchronously and may not be set
+                    // yet.
                     "AutoVirtualIPs" | "ManualVirtualIPs" | "Status" => json!("*"),
                     _ => masked(value, agent),
                 };
@@ -244,7 +247,7 @@ fn masked(value: &Value, agent: &TestAgent) -> Value {
     }
 }
 
-/// Where two values differ.
+/// Appends the paths at which two values differ to `out`.
 fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut String) {
     match (theirs, ours) {
         (Value::Object(a), Value::Object(b)) => {
@@ -257,11 +260,12 @@ fn difference(path: &str, theirs: &Value, ours: &Value, out: &mut String) {
             a.iter().zip(b).enumerate().for_each(|(at, (a, b))| difference(&format!("{path}[{at}]"), a, b, out));
         }
         _ if theirs == ours => {}
-        _ => out.push_str(&format!("  {path}\n    reference: {theirs}\n    ours:      {ours}\n")),
+        _ => out.push_str(&format!("  {path}\n    consul:  {theirs}\n    tribune: {ours}\n")),
     }
 }
 
-/// What is different about the answers of the reference and ours; an index that it does not tell is no harm.
+/// Describes the differences between Consul's and Tribune's responses. An index header that only
+/// Tribune sends is allowed.
 fn compare_answers(agents: &[TestAgent; 2], answers: [Response; 2]) -> String {
     let shown = |agent: &TestAgent, answer: &Response| {
         let text = || Value::from(mask_text(&answer.text(), agent));
@@ -309,7 +313,7 @@ fn intentions_are_those_of_the_reference() {
     compare(INTENTIONS);
 }
 
-/// The scenarios of the room that compiles chains.
+/// Reuses the scenarios of the discovery chain compiler in the `mesh` crate.
 #[test]
 fn discovery_chains_are_those_of_the_reference() {
     let agents = pair_or_skip!();
@@ -333,7 +337,7 @@ fn discovery_chains_are_those_of_the_reference() {
             };
             for entry in entries.iter().rev() {
                 let (kind, name) = (entry["Kind"].as_str().expect("a kind"), entry["Name"].as_str().expect("a name"));
-                // what is still needed goes in the next round
+                // Entries that are still referenced are deleted in the second pass.
                 agent.send("DELETE", &format!("/v1/config/{kind}/{name}"), "");
             }
             for entry in entries {

@@ -1,4 +1,5 @@
-//! Registering proxies and finding them: the same requests to a real Consul and to us, as in [`crate::compare`].
+//! Differential tests of proxy and gateway registration and discovery against Consul. See
+//! [`crate::compare`].
 
 use crate::compare::{Request, compare_requests};
 
@@ -33,7 +34,7 @@ const PROXIES: &[Request] = &[
     ("GET", "/v1/health/connect/native", ""),
     ("PUT", "/v1/agent/service/deregister/web", ""),
     ("GET", "/v1/agent/services", ""),
-    // by itself
+    // A standalone proxy.
     (
         "PUT",
         "/v1/agent/service/register",
@@ -44,7 +45,7 @@ const PROXIES: &[Request] = &[
     ("GET", "/v1/health/connect/db", ""),
     ("PUT", "/v1/agent/service/deregister/p", ""),
     ("GET", "/v1/health/connect/db", ""),
-    // refused
+    // Invalid registrations.
     ("PUT", "/v1/agent/service/register", r#"{"Kind":"connect-proxy","Name":"p"}"#),
     (
         "PUT",
@@ -94,7 +95,7 @@ const PROXIES: &[Request] = &[
     ),
     ("PUT", "/v1/catalog/deregister", r#"{"Node":"ext"}"#),
     ("GET", "/v1/catalog/connect/api", ""),
-    // what proxies ask
+    // The authorize endpoint.
     (
         "POST",
         "/v1/agent/connect/authorize",
@@ -117,7 +118,7 @@ fn answers_about_proxies_are_those_of_the_reference() {
     compare_requests(PROXIES);
 }
 
-/// Gateways, and what is behind them.
+/// Gateways and their linked services.
 const GATEWAYS: &[Request] = &[
     ("GET", "/v1/catalog/gateway-services/", ""),
     ("GET", "/v1/catalog/gateway-services/in", ""),

@@ -1,5 +1,4 @@
-//! The generated completion scripts in real shells: bash, zsh and fish complete lines against an agent, as they would at a
-//! terminal.
+//! Runs the generated completion scripts in real bash, zsh and fish shells against an agent.
 
 use crate::support::{BINARY, TestAgent, dev, wait_for};
 use std::io::{Read, Write};
@@ -7,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// A folder whose `tribune` is the binary under test.
+/// Creates a directory whose `tribune` is the binary under test.
 fn bin() -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("temporary directory");
     std::os::unix::fs::symlink(BINARY, folder.path().join("tribune")).expect("a link");
@@ -18,7 +17,7 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("completions").join(name)
 }
 
-/// The shell's path; none, with a word about it, when it is not installed.
+/// Returns whether a shell is installed, and prints a skip message if not.
 fn installed(shell: &str) -> bool {
     let found = Command::new(shell).args(["-c", "true"]).output().is_ok_and(|output| output.status.success());
     if !found {
@@ -27,7 +26,7 @@ fn installed(shell: &str) -> bool {
     found
 }
 
-/// Runs a shell on a program, with the binary under test first in the path.
+/// Runs a script in a shell, with the binary under test first in `PATH`.
 fn run(shell: &[&str], program: &str, address: &str) -> String {
     let bin = bin();
     let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap_or_default());
@@ -46,10 +45,10 @@ fn run(shell: &[&str], program: &str, address: &str) -> String {
         .output()
         .expect("the shell starts");
     assert!(output.status.success(), "{}: {}", shell[0], String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output.stdout).expect("a string")
 }
 
-/// An agent that knows names which shells have to quote.
+/// Starts an agent with keys and service IDs that need shell quoting.
 fn agent() -> TestAgent {
     let agent = dev().start();
     for key in ["app/config/color", "app/with%20blank/x", "colon:key/a", "it's%20$HOME", "plain"] {
@@ -62,7 +61,8 @@ fn agent() -> TestAgent {
     agent
 }
 
-/// Runs `complete` until it brings `expected`: on a loaded machine the agent may not answer in the time that completion has.
+/// Retries `complete` until it returns `expected`, because on a loaded machine the agent may miss
+/// the completion timeout.
 #[track_caller]
 fn expect(expected: &[(&str, &str)], complete: impl Fn(&[&str]) -> Vec<String>) {
     let lines: Vec<&str> = expected.iter().map(|(line, _)| *line).collect();
@@ -75,7 +75,7 @@ fn expect(expected: &[(&str, &str)], complete: impl Fn(&[&str]) -> Vec<String>) 
     }
 }
 
-/// Words as bash splits them: at `:` and `=` too, outside of quotes.
+/// Splits a line as bash does: also at unquoted `:` and `=`.
 fn bash_words(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
     let mut push = |word: &mut String| {
@@ -110,7 +110,7 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
-/// What bash would have to choose from for each line.
+/// Returns bash's completion candidates for each line.
 fn bash(lines: &[&str], address: &str) -> Vec<String> {
     let mut program = format!("source {}\n", script("tribune.bash").display());
     program += r#"try() {
@@ -162,13 +162,13 @@ fn bash_completes_commands_flags_and_names_and_quotes_them() {
         ("tribune nosuch ", ""),
     ];
     expect(&cases, |lines| bash(lines, &agent.http_address()));
-    // the line's own address wins over that of the environment
+    // An address on the command line overrides the environment.
     let line = format!("tribune kv get -http-addr={} pl", agent.http_address());
     expect(&[(&line, "plain")], |lines| bash(lines, "127.0.0.1:1"));
 }
 
-/// What stands on the line of an interactive zsh after the tabulator key. Keys are pressed once its editor has the terminal: before that the terminal
-/// itself would take some of them.
+/// Returns each line as an interactive zsh completes it after Tab. Keys are sent only once the line
+/// editor is active, because the terminal driver would consume some of them before that.
 fn zsh(setup: &str, lines: &[&str], address: &str) -> Vec<String> {
     let mut program = format!(
         r#"zmodload zsh/zpty
@@ -244,7 +244,7 @@ fn zsh_quotes_names_with_the_line_that_is_installed_too() {
     expect(&cases, |lines| zsh(&setup, lines, &agent.http_address()));
 }
 
-/// What fish offers for each line, without descriptions.
+/// Returns fish's candidates for each line, without descriptions.
 fn fish(lines: &[&str], address: &str) -> Vec<String> {
     let mut program = format!("source {}\n", script("tribune.fish").display());
     for line in lines {
@@ -279,14 +279,14 @@ fn fish_completes_commands_flags_and_names_and_quotes_them() {
     expect(&cases, |lines| fish(lines, &agent.http_address()));
 }
 
-/// Candidates by the protocol of `complete -C`.
+/// Requests candidates with the `complete -C` protocol.
 fn complete(line: &str, address: &str) -> Output {
-    Command::new(BINARY).env("COMP_LINE", line).env("CONSUL_HTTP_ADDR", address).output().expect("it starts")
+    Command::new(BINARY).env("COMP_LINE", line).env("CONSUL_HTTP_ADDR", address).output().expect("the command starts")
 }
 
 #[test]
 fn completion_is_silent_without_an_agent() {
-    // one that accepts and never answers, and one that answers what nobody can read
+    // One listener never responds, and the other responds with garbage.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let odd = TcpListener::bind("127.0.0.1:0").expect("a port");
     let addresses = [silent.local_addr().expect("bound").to_string(), odd.local_addr().expect("bound").to_string()];
@@ -306,7 +306,7 @@ fn completion_is_silent_without_an_agent() {
             "{address}"
         );
         let output = complete("tribune kv ge", address);
-        assert_eq!(output.stdout, b"get\n", "what needs no agent is there");
+        assert_eq!(output.stdout, b"get\n", "static completions work without an agent");
     }
 }
 
@@ -327,11 +327,11 @@ fn scripts_and_pages_are_written_under_the_name_of_the_program() {
     std::os::unix::fs::symlink(BINARY, &consul).expect("a link");
     let generate = |what: &str| {
         let to = folder.path().join(what);
-        let output = Command::new(&consul).args(["generate", what]).arg(&to).output().expect("it starts");
+        let output = Command::new(&consul).args(["generate", what]).arg(&to).output().expect("the command starts");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut names: Vec<String> = std::fs::read_dir(to)
-            .expect("a folder")
-            .map(|entry| entry.expect("an entry").file_name().into_string().expect("text"))
+            .expect("a directory")
+            .map(|entry| entry.expect("an entry").file_name().into_string().expect("a string"))
             .collect();
         names.sort();
         names
@@ -339,18 +339,18 @@ fn scripts_and_pages_are_written_under_the_name_of_the_program() {
     assert_eq!(generate("completions"), ["_consul", "consul.bash", "consul.fish"]);
     let pages = generate("man");
     assert!(pages.contains(&"consul.1".to_owned()) && pages.contains(&"consul-kv-get.1".to_owned()), "{pages:?}");
-    let help = Command::new(BINARY).arg("-help").output().expect("it starts");
-    assert!(!String::from_utf8_lossy(&help.stdout).contains("generate"), "it is not listed");
+    let help = Command::new(BINARY).arg("-help").output().expect("the command starts");
+    assert!(!String::from_utf8_lossy(&help.stdout).contains("generate"), "the command is hidden");
 }
 
 #[test]
 fn manual_pages_render_without_warnings() {
     let folder = tempfile::tempdir().expect("temporary directory");
-    let output = Command::new(BINARY).args(["generate", "man"]).arg(folder.path()).output().expect("it starts");
+    let output = Command::new(BINARY).args(["generate", "man"]).arg(folder.path()).output().expect("the command starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let pages: Vec<PathBuf> =
-        std::fs::read_dir(folder.path()).expect("a folder").map(|entry| entry.expect("an entry").path()).collect();
-    // each with what it takes to render, and what it says about a page that is not right
+        std::fs::read_dir(folder.path()).expect("a directory").map(|entry| entry.expect("an entry").path()).collect();
+    // Each renderer, with the flags that enable its warnings.
     let tools: [&[&str]; 3] = [
         &["groff", "-man", "-Tutf8", "-ww", "-z"],
         &["man", "-l", "--warnings"],
@@ -364,7 +364,7 @@ fn manual_pages_render_without_warnings() {
         for page in &pages {
             let output =
                 Command::new(tool[0]).args(&tool[1..]).arg(page).env("MANWIDTH", "80").env("MANPAGER", "cat").output();
-            let output = output.expect("it starts");
+            let output = output.expect("the command starts");
             let said = if tool[0] == "mandoc" { &output.stdout } else { &output.stderr };
             assert_eq!(String::from_utf8_lossy(said), "", "{} of {}", tool[0], page.display());
             if tool[0] == "man" {

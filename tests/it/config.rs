@@ -1,11 +1,12 @@
-//! Configuration as a whole: what `validate` and `agent` accept and refuse, with the words and the place that a user sees.
+//! Configuration loading: what `validate` and `agent` accept and reject, including error messages
+//! and source locations.
 
 use crate::support::*;
 use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-/// The sample of the documentation, with the addresses that its users have.
+/// The sample configuration from the documentation, with realistic addresses.
 const SAMPLE: &str = r#"
 node_name = "192.168.1.164"
 server = true
@@ -24,7 +25,7 @@ leave_on_terminate = true
 
 /// Writes one file and validates it; paths in the output are reduced to the file's name.
 fn validate(name: &str, text: &str) -> (Option<i32>, String, String) {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join(name);
     fs::write(&path, text).expect("written");
     let output = run_cli(BINARY, &["validate", &path.display().to_string()], &[], b"");
@@ -32,7 +33,7 @@ fn validate(name: &str, text: &str) -> (Option<i32>, String, String) {
     (output.status.code(), short(stdout(&output)), short(stderr(&output)))
 }
 
-/// Starts an agent that should refuse to run.
+/// Runs an agent that is expected to fail at startup.
 fn refused(args: &[&str]) -> Output {
     let mut words = vec!["agent"];
     words.extend(args);
@@ -52,7 +53,7 @@ fn the_sample_file_validates_with_its_warnings() {
 
 #[test]
 fn the_sample_file_runs_with_loopback_addresses() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let place = |name: &str| dir.path().join(name).display().to_string();
     let address = own_address();
     let text = SAMPLE
@@ -61,7 +62,7 @@ fn the_sample_file_runs_with_loopback_addresses() {
         .replace("0.0.0.0", &address)
         .replace("/data01/consul", &place("data"))
         .replace("/opt/soft/consul/log/", &format!("{}/", place("logs")));
-    fs::create_dir(dir.path().join("logs")).expect("a folder");
+    fs::create_dir(dir.path().join("logs")).expect("a directory");
     let agent = AgentBuilder::new(BINARY, true)
         .address(&address)
         .file("consul.hcl", &text)
@@ -107,7 +108,7 @@ fn bad_files_are_refused_by_name_place_and_reason() {
         (
             "a.hcl",
             "server = true",
-            "data_dir cannot be empty\nSay with data_dir or -data-dir where the agent keeps its state; 'agent -dev' keeps none.",
+            "data_dir cannot be empty\nSet data_dir or -data-dir to the directory for the agent's state, or use 'agent -dev' to run in memory.",
         ),
     ];
     for (name, text, reason) in cases {
@@ -137,7 +138,7 @@ fn bad_files_are_refused_by_name_place_and_reason() {
 
 #[test]
 fn validate_reads_directories_and_knows_its_flags() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().display().to_string();
     fs::write(dir.path().join("a.json"), "{\"data_dir\": \"/nowhere/tribune\"}").expect("written");
     fs::write(dir.path().join("b.hcl"), "bind_addr = \"127.0.0.1\"").expect("written");
@@ -170,7 +171,7 @@ fn an_agent_that_cannot_start_says_why_and_ends_with_1() {
     let cases: [(&[&str], &str); 9] = [
         (
             &["-bind=127.0.0.1"],
-            "==> data_dir cannot be empty\nSay with data_dir or -data-dir where the agent keeps its state; 'agent -dev' keeps none.\n",
+            "==> data_dir cannot be empty\nSet data_dir or -data-dir to the directory for the agent's state, or use 'agent -dev' to run in memory.\n",
         ),
         (&["-dev", "-bind=nowhere"], "==> bind_addr cannot be empty\n"),
         (&["-dev", "-bootstrap-expect=3"], "==> 'bootstrap_expect > 0' not allowed in dev mode\n"),
@@ -223,7 +224,7 @@ fn one_data_directory_serves_one_agent() {
 
 #[test]
 fn a_data_directory_that_cannot_be_used_is_named() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("file");
     fs::write(&file, "").expect("written");
     let start =
@@ -261,7 +262,7 @@ fn a_reload_with_a_bad_file_changes_nothing() {
 fn what_would_stop_the_start_is_found_before_with_its_place() {
     let service =
         "service {\n name = \"web\"\n check {\n  args = [\"/bin/sh\", \"-c\", \"exit 0\"]\n  interval = \"9s\"\n }\n}";
-    // Text, line and beginning of what is wrong.
+    // (configuration, line number, start of the error message)
     let cases = [
         ("log_level = \"verbose\"", 3, "Invalid log level: verbose. Valid log levels are: "),
         ("tls {\n https {\n  ca_file = \"/nowhere/ca.pem\"\n }\n}", 5, ""),
@@ -271,7 +272,7 @@ fn what_would_stop_the_start_is_found_before_with_its_place() {
         ("watches = [{ type = \"key\" args = [\"true\"] }]", 3, "Must specify a single key to watch"),
     ];
     for (text, line, beginning) in cases {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("data").display().to_string();
         let address = own_address();
         let whole = format!("data_dir = {data:?}\nbind_addr = \"{address}\" client_addr = \"{address}\"\n{text}\n");
@@ -279,24 +280,24 @@ fn what_would_stop_the_start_is_found_before_with_its_place() {
         assert_eq!((code, out.as_str()), (Some(1), ""), "{text}: {err}");
         let expected = format!("Config validation failed: a.hcl:{line}: {beginning}");
         assert!(err.starts_with(&expected), "{text}: {err}");
-        // the start refuses the same in the same words
+        // Startup fails with the same message.
         let file = folder.path().join("a.hcl");
         fs::write(&file, &whole).expect("written");
         let output = refused(&["-server", "-bootstrap", &format!("-config-file={}", file.display())]);
         let said = stdout(&output) + &stderr(&output);
         assert_eq!(output.status.code(), Some(1), "{text}: {said}");
-        let reason = err.trim_end().rsplit(&format!("a.hcl:{line}: ")).next().expect("there is one").to_owned();
+        let reason = err.trim_end().rsplit(&format!("a.hcl:{line}: ")).next().expect("a reason").to_owned();
         let reason = reason.trim_start_matches("node_id is invalid: ");
         assert!(said.replace("\\\"", "\"").contains(reason), "{text}: {reason:?} is not in {said}");
     }
-    let sockets = "addresses { http = \"unix:///nowhere/x\" }\nunix_sockets { user = \"nobody at all\" }";
+    let sockets = "addresses { http = \"unix:///nowhere/x\" }\nunix_sockets { user = \"no such user\" }";
     let (code, _, err) =
         validate("a.hcl", &format!("data_dir = \"/nowhere/tribune\"\nbind_addr = \"127.0.0.1\"\n{sockets}"));
-    assert_eq!((code, err.as_str()), (Some(1), "Config validation failed: unix_sockets: unknown user nobody at all\n"));
+    assert_eq!((code, err.as_str()), (Some(1), "Config validation failed: unix_sockets: unknown user no such user\n"));
     let fine = service.replace("/bin/sh", "/nowhere/check");
     let text = format!(
         "data_dir = \"/nowhere/tribune\"\nbind_addr = \"127.0.0.1\"\nenable_local_script_checks = true\n{fine}"
     );
     let (code, _, err) = validate("a.hcl", &text);
-    assert_eq!((code, err.as_str()), (Some(0), "a.hcl:7: There is no program /nowhere/check for a check\n"));
+    assert_eq!((code, err.as_str()), (Some(0), "a.hcl:7: Check program /nowhere/check does not exist\n"));
 }

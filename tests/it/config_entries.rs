@@ -1,14 +1,14 @@
-//! Config entries and what follows from them, over HTTP and by command.
+//! Config entries, discovery chains and intentions through the HTTP API and the CLI.
 
 use crate::support::cluster::*;
 use crate::support::tls::{Authority, Life};
 use crate::support::*;
 use serde_json::{Value, json};
 
-/// An agent whose certificate authority is ready: chains and intentions need it.
+/// Starts an agent and waits for its CA, which discovery chains and intentions need.
 fn ready(agent: AgentBuilder) -> TestAgent {
     let agent = agent.start();
-    wait_until("the authority", || {
+    wait_until("the CA", || {
         agent.ask_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().is_some_and(|id| !id.is_empty())
     });
     agent
@@ -97,17 +97,17 @@ fn what_is_read_can_be_written_whatever_its_kind() {
         write(first.as_bytes());
         let content = |text: &str| {
             let mut entry: Value = serde_json::from_str(text).expect("JSON");
-            // the leader says something of routes and gateways whenever it likes
+            // The leader updates the status of routes and gateways asynchronously.
             ["ModifyIndex", "Status"].iter().for_each(|field| entry[field] = Value::Null);
             entry
         };
         assert_eq!(content(&read()), content(&first), "{kind}");
     }
-    // nobody writes the one, and the other belongs to another edition
+    // `bound-api-gateway` is not user-writable, and `sameness-group` is Enterprise-only.
     let mut kinds: Vec<String> = examples.iter().map(|example| word(example, "Kind")).collect();
     kinds.extend(["bound-api-gateway", "sameness-group"].map(str::to_owned));
     let told = stderr(&agent.cli(&["config", "list"]));
-    let told = told.strip_prefix("Must specify the -kind parameter\nKinds are ").expect("the kinds");
+    let told = told.strip_prefix("Must specify the -kind parameter\nValid kinds are ").expect("the kinds");
     let mut all: Vec<&str> = told.trim_end_matches(".\n").split(", ").collect();
     all.sort_unstable();
     kinds.sort();
@@ -137,9 +137,9 @@ fn odd_names_and_missing_ones_are_understood_or_told() {
     assert!(agent.cli_ok(&["config", "read", "-kind=mesh"]).contains("\"Kind\": \"mesh\""));
     assert_eq!(agent.cli_ok(&["config", "delete", "-kind=mesh"]), "Config entry deleted: mesh/mesh\n");
     let refusals: [(&[&str], &str); 4] = [
-        (&["config", "read", "-kind=foo", "-name=a"], "\nKinds are service-defaults, proxy-defaults, "),
-        (&["config", "list", "-kind=foo"], "\nKinds are service-defaults, proxy-defaults, "),
-        (&["config", "delete", "-name=a"], "\nKinds are service-defaults, proxy-defaults, "),
+        (&["config", "read", "-kind=foo", "-name=a"], "\nValid kinds are service-defaults, proxy-defaults, "),
+        (&["config", "list", "-kind=foo"], "\nValid kinds are service-defaults, proxy-defaults, "),
+        (&["config", "delete", "-name=a"], "\nValid kinds are service-defaults, proxy-defaults, "),
         (&["config", "read", "-kind=service-defaults"], "Must specify the -name parameter"),
     ];
     for (words, next) in refusals {
@@ -149,12 +149,12 @@ fn odd_names_and_missing_ones_are_understood_or_told() {
     }
     let two = b"Kind = \"service-defaults\"\nName = \"a\"\nKind = \"service-defaults\"\nName = \"b\"\n";
     let refused = stderr(&agent.cli_with_stdin(&["config", "write", "-"], two));
-    assert!(refused.ends_with("At 3:1: a second Kind begins here; write each into a file of its own\n"), "{refused}");
+    assert!(refused.ends_with("At 3:1: a second Kind begins here; put each in a separate file\n"), "{refused}");
 }
 
 #[test]
 fn a_null_in_free_settings_harms_nobody() {
-    // the reference's servers end when they apply this, and at each start after that
+    // Consul servers crash when they apply this entry, and at every later startup.
     let mut agent = server().start();
     let entry = json!({"Kind": "proxy-defaults", "Config": {"a": {"c": [null]}}});
     write(&agent, entry.clone());
@@ -181,11 +181,11 @@ fn a_change_wakes_who_waits_for_a_chain_or_an_entry() {
         assert!(index > 0, "{target}");
         let waiter = {
             let (address, target) = (agent.http_address(), format!("{target}?index={index}&wait=60s"));
-            std::thread::spawn(move || request_within(PATIENCE, &address, "GET", &target, &[], b"").expect("an answer"))
+            std::thread::spawn(move || request_within(PATIENCE, &address, "GET", &target, &[], b"").expect("a response"))
         };
         let timeout = format!("{index}ms");
         write(&agent, json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout}));
-        let answer = waiter.join().expect("it ends").text();
+        let answer = waiter.join().expect("completion").text();
         assert!(
             answer.contains(&timeout) || answer.contains(&format!("{}", index as f64 / 1000.0)),
             "{target}: {answer}"
@@ -222,9 +222,9 @@ fn other_datacenters_have_copies_and_send_writes_to_the_primary() {
         let name = |entry: &Value| format!("{}/{}", entry["Kind"].as_str().unwrap(), entry["Name"].as_str().unwrap());
         entries.as_array().into_iter().flatten().map(name).collect()
     };
-    wait_until("copies", || names(&far) == names(&near) && names(&near).len() == 3);
+    wait_until("replication", || names(&far) == names(&near) && names(&near).len() == 3);
 
-    wait_until("a write by way of the other datacenter", || {
+    wait_until("a write through the other datacenter", || {
         let entry = json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}).to_string();
         far.try_put("/v1/config", &entry).is_ok_and(|answer| answer.status == 200)
     });
@@ -276,13 +276,13 @@ fn intentions_are_made_checked_and_explained_by_command() {
     let twice = agent.cli(&["intention", "create", "web", "db"]);
     assert_eq!(twice.status.code(), Some(1));
     assert!(
-        stderr(&twice).ends_with("\nThere is one for these services: -replace changes it.\n"),
+        stderr(&twice).ends_with("\nAn intention already exists for these services. Use -replace to overwrite it.\n"),
         "{}",
         stderr(&twice)
     );
 
     let denied = agent.cli(&["intention", "check", "-explain", "api", "db"]);
-    let text = "Denied\nThe intention * => db (deny) decides (precedence 8, id ";
+    let text = "Denied\nThe intention * => db (deny) applies (precedence 8, id ";
     assert_eq!(denied.status.code(), Some(1));
     assert!(stdout(&denied).starts_with(text), "{}", stdout(&denied));
     assert!(

@@ -1,11 +1,11 @@
-//! The certificate authority: its roots and its configuration over HTTP and by command.
+//! The service mesh CA: roots and configuration through the HTTP API and the CLI.
 
 use crate::support::cluster::*;
 use crate::support::*;
 use serde_json::{Value, json};
 use tribune::tls::x509::Parsed;
 
-/// The roots, once there are some.
+/// Waits for the CA to initialize and returns its roots.
 fn roots(agent: &TestAgent) -> Value {
     wait_for("a root", || {
         let answer = agent.ask("/v1/connect/ca/roots")?;
@@ -21,11 +21,11 @@ fn a_new_cluster_has_a_root_that_everybody_may_know() {
     let root = &roots["Roots"][0];
     assert_eq!((&root["ID"], &root["Active"]), (&roots["ActiveRootID"], &json!(true)));
     assert_eq!((&root["PrivateKeyType"], &root["PrivateKeyBits"]), (&json!("ec"), &json!(256)));
-    let domain = roots["TrustDomain"].as_str().expect("text");
-    assert_eq!(domain, format!("{}.consul", root["ExternalTrustDomain"].as_str().expect("text")));
+    let domain = roots["TrustDomain"].as_str().expect("a string");
+    assert_eq!(domain, format!("{}.consul", root["ExternalTrustDomain"].as_str().expect("a string")));
     let chain = agent.get("/v1/connect/ca/roots?pem=true");
     assert_eq!(chain.header("content-type"), Some("application/pem-certificate-chain"));
-    assert_eq!(chain.text(), root["RootCert"].as_str().expect("text"));
+    assert_eq!(chain.text(), root["RootCert"].as_str().expect("a string"));
     let certificates = tribune::tls::pem::certificates(&chain.body).expect("a certificate");
     assert_eq!(Parsed::of(&certificates[0]).expect("readable").uris(), [format!("spiffe://{domain}")]);
     let bad = agent.get("/v1/connect/ca/roots?pem=x");
@@ -94,12 +94,12 @@ fn a_key_that_the_operator_brings_makes_a_new_root_that_the_old_one_vouches_for_
     assert_eq!(after["TrustDomain"], before["TrustDomain"]);
     let rows = after["Roots"].as_array().expect("rows");
     let of = |id: &Value| rows.iter().find(|row| row["ID"] == *id).expect("a root");
-    assert_eq!(of(&before["ActiveRootID"])["Active"], false, "the old one stays known");
+    assert_eq!(of(&before["ActiveRootID"])["Active"], false, "the old root is still listed");
     let crossed = of(&after["ActiveRootID"])["IntermediateCerts"].as_array().map(Vec::len);
     assert_eq!(crossed, Some(1));
     let shown = agent.get("/v1/connect/ca/configuration");
     assert_eq!(shown.json()["Config"]["PrivateKey"], "hidden");
-    // what was read is written back: the key is the one that it was
+    // Writing back the redacted configuration keeps the key.
     agent.put_ok("/v1/connect/ca/configuration", shown.text().replace("2h", "3h"));
     assert_eq!(roots(&agent)["ActiveRootID"], after["ActiveRootID"]);
     let line = key.lines().nth(1).expect("a line of the key");
@@ -163,7 +163,7 @@ fn an_operator_sees_how_long_the_authority_is_good_and_replaces_its_root() {
     };
     let rows = table(&agent.cli_ok(&["connect", "ca", "roots"]));
     let row: Vec<&str> = rows[0].iter().map(String::as_str).collect();
-    assert_eq!((rows.len(), row[0], row[1], row[4]), (1, "root", "true", before.as_str().expect("text")));
+    assert_eq!((rows.len(), row[0], row[1], row[4]), (1, "root", "true", before.as_str().expect("a string")));
     assert!((3640..=3660).contains(&days(&row)), "{row:?}");
     assert_eq!(agent.cli_ok(&["connect", "ca", "rotate"]).trim(), "Root certificate replaced!");
     let after = roots(&agent)["ActiveRootID"].clone();
@@ -171,14 +171,14 @@ fn an_operator_sees_how_long_the_authority_is_good_and_replaces_its_root() {
     let rows = table(&agent.cli_ok(&["connect", "ca", "roots"]));
     let mut kinds: Vec<(&str, &str)> = rows.iter().map(|row| (row[0].as_str(), row[1].as_str())).collect();
     kinds.sort_unstable();
-    assert_eq!(kinds, [("root", "false"), ("root", "true"), ("root, signed by the last", "true")]);
+    assert_eq!(kinds, [("root", "false"), ("root", "true"), ("cross-signed root", "true")]);
     agent.cli_ok(&["connect", "ca", "rotate"]);
-    assert_ne!(roots(&agent)["ActiveRootID"], after, "again and again");
+    assert_ne!(roots(&agent)["ActiveRootID"], after, "rotation can be repeated");
 }
 
 #[test]
 fn a_root_that_ends_soon_is_warned_of_or_replaced() {
-    // both lives are short: one root was brought, so nobody replaces it
+    // An operator-supplied root is never replaced automatically, even when it is about to expire.
     let now = tribune::types::Timestamp::now().unix();
     let (key, pem) = tribune::tls::x509::Key::generate().expect("a key");
     let usage = tribune::tls::x509::Usage::Authority(None);
@@ -190,10 +190,10 @@ fn a_root_that_ends_soon_is_warned_of_or_replaced() {
     let settings = json!({ "connect": { "ca_config": { "private_key": pem, "root_cert": cert } } });
     let brought = dev().file("ca.json", &settings.to_string()).start();
     let id = roots(&brought)["ActiveRootID"].clone();
-    wait_until("a warning", || brought.log().contains("a certificate of the authority ends soon"));
+    wait_until("a warning", || brought.log().contains("CA certificate expires soon"));
     assert!(brought.log().contains("certificate=root") && brought.log().contains("days=20"));
     assert_eq!(roots(&brought)["ActiveRootID"], id);
-    // the same key without its root makes one that lasts
+    // The same key without `root_cert` generates a long-lived root.
     let body = json!({ "Provider": "consul", "Config": { "PrivateKey": pem } });
     brought.put_ok("/v1/connect/ca/configuration", body.to_string());
     assert_ne!(roots(&brought)["ActiveRootID"], id);

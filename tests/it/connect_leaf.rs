@@ -1,4 +1,5 @@
-//! Certificates of services: had from any agent, kept, renewed by themselves, and good beside those of an older root.
+//! Leaf certificates: issued through any agent, cached, renewed automatically and valid across a
+//! root rotation.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -9,31 +10,31 @@ use tribune::tls::{pem, verify};
 
 const LEAF: &str = "/v1/agent/connect/ca/leaf/web";
 
-/// The certificate of the service `web`, once the authority is there.
+/// Waits for the CA and returns the leaf certificate of `web`.
 fn leaf(agent: &TestAgent) -> Response {
     wait_for("a certificate", || agent.ask(LEAF).filter(|answer| answer.status == 200))
 }
 
-/// The field of an answer.
+/// Returns a string field of a JSON object.
 fn text<'a>(answer: &'a Value, field: &str) -> &'a str {
     answer[field].as_str().unwrap_or_else(|| panic!("no {field}: {answer}"))
 }
 
-/// The active root, PEM.
+/// Returns the active root as PEM.
 fn active_root(agent: &TestAgent) -> String {
     let roots = agent.get("/v1/connect/ca/roots").json();
     let rows = roots["Roots"].as_array().expect("rows");
     text(rows.iter().find(|row| row["Active"] == true).expect("an active root"), "RootCert").to_owned()
 }
 
-/// Whether those who trust this root alone let a certificate pass.
+/// Returns whether a leaf certificate verifies against this root alone.
 fn passes(leaf: &Value, root: &str) -> bool {
     let chain = pem::certificates(text(leaf, "CertPEM").as_bytes()).expect("certificates");
     let roots = Arc::new(pem::store(&pem::certificates(root.as_bytes()).expect("a root")));
     verify::leads_to(&chain, &roots, "web").is_ok()
 }
 
-/// Brings a new root into force.
+/// Rotates the CA root.
 fn rotate(agent: &TestAgent) {
     let (_, key) = Key::generate().expect("a key");
     let body = json!({ "Provider": "consul", "Config": { "PrivateKey": key } });
@@ -47,7 +48,7 @@ fn a_service_has_one_certificate_however_many_ask_at_once() {
     let answers: Vec<Value> = std::thread::scope(|scope| {
         let ask = || agent.get("/v1/agent/connect/ca/leaf/db").json();
         let askers: Vec<_> = (0..20).map(|_| scope.spawn(ask)).collect();
-        askers.into_iter().map(|asker| asker.join().expect("an answer")).collect()
+        askers.into_iter().map(|asker| asker.join().expect("a response")).collect()
     });
     assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
     let found = agent.get("/v1/agent/connect/ca/leaf/db");
@@ -55,7 +56,7 @@ fn a_service_has_one_certificate_however_many_ask_at_once() {
     let (found, db) = (found.index(), &answers[0]);
     assert_eq!((db["ModifyIndex"].as_u64(), text(db, "Service")), (Some(found), "db"));
     let chain = pem::certificates(text(db, "CertPEM").as_bytes()).expect("certificates");
-    let domain = agent.get("/v1/connect/ca/roots").json()["TrustDomain"].as_str().expect("text").to_owned();
+    let domain = agent.get("/v1/connect/ca/roots").json()["TrustDomain"].as_str().expect("a string").to_owned();
     let uri = format!("spiffe://{domain}/ns/default/dc/dc1/svc/db");
     assert_eq!((Parsed::of(&chain[0]).expect("readable").uris(), text(db, "ServiceURI")), (vec![uri.as_str()], &*uri));
     let key = text(db, "PrivateKeyPEM");
@@ -66,7 +67,7 @@ fn a_service_has_one_certificate_however_many_ask_at_once() {
 
 #[test]
 fn certificates_are_renewed_before_they_end_and_who_waits_is_told() {
-    // certificates begin a minute early
+    // Certificates are backdated by one minute.
     let lives = r#"leaf_cert_ttl = "80s" skip_validate = true"#;
     let agent = dev().hcl(&format!("connect {{ ca_config {{ {lives} }} }}")).start();
     let mut last = leaf(&agent);
@@ -96,7 +97,7 @@ fn a_new_root_gives_new_certificates_that_those_with_the_old_root_accept() {
         assert_eq!(passes(&leaf.json(), root), passes_with);
     }
     let known = client.get("/v1/agent/connect/ca/roots").json()["Roots"].as_array().map(Vec::len);
-    assert_eq!(known, Some(2), "certificates of the old root stay good");
+    assert_eq!(known, Some(2), "the old root is still trusted");
 }
 
 #[test]
@@ -113,9 +114,9 @@ fn only_who_may_write_a_service_has_its_certificate() {
     let waiting = std::thread::scope(|scope| {
         let waiter = scope.spawn(|| agent.send_as(&writer, "GET", &target, ""));
         assert_eq!(agent.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
-        waiter.join().expect("an answer")
+        waiter.join().expect("a response")
     });
-    assert_eq!(waiting.status, 403, "who waits goes with his token: {}", waiting.text());
+    assert_eq!(waiting.status, 403, "deleting the token ends its blocking query: {}", waiting.text());
 }
 
 #[test]
@@ -124,7 +125,7 @@ fn requests_that_make_no_sense_are_refused() {
     leaf(&agent);
     let cases = [
         ("/v1/agent/connect/ca/leaf/", "Missing service name"),
-        ("/v1/agent/connect/ca/leaf/web?dc=dc2", "An agent has certificates for services of its own datacenter alone"),
+        ("/v1/agent/connect/ca/leaf/web?dc=dc2", "Leaf certificates are only available for the agent's own datacenter"),
     ];
     for (target, expected) in cases {
         let answer = agent.get(target);

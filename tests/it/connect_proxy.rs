@@ -1,4 +1,4 @@
-//! `connect proxy`: services behind proxies of their own, with traffic between them.
+//! `connect proxy`: traffic between services through standalone proxy processes.
 
 use crate::support::mesh::*;
 use crate::support::*;
@@ -6,7 +6,8 @@ use serde_json::json;
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// `web` reaches `db` at port 5432 of the agent's address, each behind its proxy.
+/// Starts `web` and `db` with a proxy each. Returns the address of `web`'s upstream for `db`, and
+/// the proxies.
 fn pair(agent: &TestAgent) -> (String, [ProxyProcess; 2]) {
     service(agent, "db", parrot("db")).register(agent);
     service(agent, "web", parrot("web")).uses(agent, "db", 5432).register(agent);
@@ -14,7 +15,8 @@ fn pair(agent: &TestAgent) -> (String, [ProxyProcess; 2]) {
     (format!("{}:5432", agent.address), proxies)
 }
 
-/// Calls pass, a new rule closes the connection that is open, and its name is told.
+/// Asserts that traffic flows, that a deny intention closes open connections, and that the log
+/// names the intention.
 fn rules_hold(agent: &TestAgent) {
     let (db, proxies) = pair(agent);
     reaches(&db, "db");
@@ -22,14 +24,14 @@ fn rules_hold(agent: &TestAgent) {
     for _ in 0..4 {
         decide(agent, "web", "db", "allow");
         let stream = reaches(&db, "db");
-        // from the moment in which the write was acknowledged
+        // Measured from the acknowledgement of the write.
         decide(agent, "web", "db", "deny");
         times.push(ends(stream));
     }
-    println!("from a rule to its effect: {times:?}");
-    // what a busy machine adds is not counted
+    println!("intention propagation times: {times:?}");
+    // Use the minimum, to exclude scheduling noise on a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(100)), "{times:?}");
-    assert!(greeting(&db).is_none(), "no new ones either");
+    assert!(greeting(&db).is_none(), "new connections are denied too");
     wait_until("the rule in the log", || proxies[0].log().contains("rule=\"web => db\""));
     decide(agent, "web", "db", "allow");
     reaches(&db, "db");
@@ -49,13 +51,13 @@ fn a_real_consul_agent_serves_our_proxy() {
     let agent = AgentBuilder::new(&consul, true).hcl("connect { enabled = true }").start();
     let (db, _proxies) = pair(&agent);
     reaches(&db, "db");
-    // older versions have no way to write an intention by its names
+    // Older Consul versions cannot write an intention by source and destination name.
     let body = json!({ "SourceName": "web", "DestinationName": "db", "SourceType": "consul", "Action": "deny" });
     let stream = reaches(&db, "db");
     let answer = agent.send("POST", "/v1/connect/intentions", body.to_string());
     assert_eq!(answer.status, 200, "{}", answer.text());
     ends(stream);
-    wait_until("new connections are refused", || greeting(&db).is_none());
+    wait_until("new connections are denied", || greeting(&db).is_none());
 }
 
 #[test]
@@ -67,7 +69,7 @@ fn proxies_go_on_while_the_agent_is_away_and_follow_it_when_it_is_back() {
     reaches(&db, "db");
     use std::io::{Read, Write};
     stream.write_all(b"still there?").expect("written");
-    stream.read_exact(&mut [0; 12]).expect("it is");
+    stream.read_exact(&mut [0; 12]).expect("the connection still echoes");
     agent.restart();
     decide(&agent, "web", "db", "deny");
     ends(stream);
@@ -83,12 +85,12 @@ fn a_proxy_that_is_asked_to_end_lets_requests_finish() {
     service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
     let [_db, mut web] = ["db", "web"].map(|id| connect_proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    wait_until("db answers", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
+    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
     let asking = {
         let address = address.clone();
         std::thread::spawn(move || request(&address, "GET", "/slow", &[], b"").map(|answer| answer.text()))
     };
-    under_way.recv_timeout(std::time::Duration::from_secs(60)).expect("the request is under way");
+    under_way.recv_timeout(std::time::Duration::from_secs(60)).expect("the request is in flight");
     web.terminate();
     wait_until("no new connections", || TcpStream::connect(&address).is_err());
     assert_eq!(asking.join().expect("no panic").ok().as_deref(), Some("db"));
@@ -176,9 +178,9 @@ fn who_may_not_see_a_proxy_is_told_so() {
     let (_, weak) = agent.token("agent_prefix \"\" { policy = \"read\" }");
     let (web, gateway) = (["-sidecar-for", "web"], ["-gateway", "mesh"]);
     for (words, token, texts) in [
-        (web, "", ["No sidecar proxy registered for web", "access control is on. Give one"]),
+        (web, "", ["No sidecar proxy registered for web", "ACLs are enabled. Pass a token"]),
         (web, &weak, ["No sidecar proxy registered for web", "'acl token create -service-identity="]),
-        (gateway, "", ["No mesh-gateway services registered", "access control is on. Give one"]),
+        (gateway, "", ["No mesh-gateway services registered", "ACLs are enabled. Pass a token"]),
         (gateway, &weak, ["No mesh-gateway services registered", "that the token may see"]),
     ] {
         let said = said(&words, token);

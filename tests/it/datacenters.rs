@@ -1,11 +1,11 @@
-//! Two datacenters that know each other through the WAN pool.
+//! WAN federation of two datacenters.
 
 use crate::support::cluster::*;
 use crate::support::*;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-/// Servers of a datacenter with a name of its own.
+/// Starts the servers of a named datacenter.
 fn datacenter(name: &str, count: usize) -> Cluster {
     let builders = (1..=count).map(|number| member(&format!("{name}-s{number}"))).collect();
     start_together(builders, |builder| builder.server_of(count).arg(format!("-datacenter={name}")))
@@ -72,7 +72,7 @@ fn datacenters_are_joined_and_asked_for_each_other() {
     let near_leader = near.leader();
     near.servers[near_leader].kill();
     let wanted = || far.servers[0].ask("/v1/kv/alone?raw&dc=near").is_some_and(|answer| answer.text() == "1");
-    wait_until("an answer through the servers that are left", wanted);
+    wait_until("a response through the remaining servers", wanted);
 }
 
 fn reads_and_writes_cross(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
@@ -97,7 +97,7 @@ fn reads_and_writes_cross(server: &TestAgent, client: &TestAgent, far: &TestAgen
     let index = client.get("/v1/kv/key?dc=far").index();
     let waiter = {
         let (address, target) = (client.http_address(), format!("/v1/kv/key?raw&wait=30s&dc=far&index={index}"));
-        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     far.put_ok("/v1/kv/key", "from afar");
     assert_eq!(waiter.join().expect("the waiter ends").text(), "from afar");
@@ -120,7 +120,7 @@ fn names_cross(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
         assert_eq!(agent.resolve("web.service.nowhere.consul."), Some(BTreeSet::new()));
     }
     assert_eq!(far.resolve("consul.service.near.consul.").map(|found| found.len()), Some(3));
-    // a query that finds nothing at home looks elsewhere
+    // A prepared query without local results fails over.
     let query = r#"{"Name":"web","Service":{"Service":"web","Failover":{"Datacenters":["far"]}}}"#;
     let id = server.put("/v1/query", query);
     let created = if id.status == 200 { id } else { server.send("POST", "/v1/query", query) };
@@ -128,7 +128,7 @@ fn names_cross(server: &TestAgent, client: &TestAgent, far: &TestAgent) {
     for agent in [server, client] {
         let answer = agent.get("/v1/query/web/execute").json();
         assert_eq!((&answer["Datacenter"], &answer["Failovers"]), (&"far".into(), &1.into()), "{answer}");
-        // DNS asks any server, also one that has not heard of the query yet
+        // DNS uses stale reads, so it may reach a server that does not have the query yet.
         wait_until("the query by name", || agent.resolve("web.query.consul.").as_ref() == Some(&address));
     }
 }
@@ -140,7 +140,7 @@ fn servers_find_other_datacenters_by_themselves_and_bring_their_neighbours() {
     let builders = (1..=3).map(|number| member(&format!("near-s{number}"))).collect();
     let near = start_together(builders, |builder| {
         let builder = builder.server_of(3).arg("-datacenter=near");
-        // one knows the way, the others follow
+        // Only one server has `retry_join_wan`. The others join by flooding.
         if builder.planned_name() == "near-s1" { builder.hcl(&join) } else { builder }
     });
     for agent in near.servers.iter().chain(&far.servers) {

@@ -1,4 +1,5 @@
-//! What programs use that run an Envoy without an agent beside them: proxies in the catalog alone, and the services of the gRPC port.
+//! Support for consul-dataplane, which runs Envoy without a local agent: catalog-only proxies and
+//! the public gRPC services.
 
 use crate::support::mesh::*;
 use crate::support::*;
@@ -8,7 +9,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use serde_json::json;
 
-/// Fields of answers as texts; what else there is in them is passed over.
+/// String fields of a response by tag number. Other fields are skipped.
 #[derive(Clone, PartialEq, Message)]
 struct Texts {
     #[prost(string, tag = "2")]
@@ -19,7 +20,7 @@ struct Texts {
     eighth: String,
 }
 
-/// An answer that is a list.
+/// A response whose first field is repeated.
 #[derive(Clone, PartialEq, Message)]
 struct List {
     #[prost(bytes = "vec", repeated, tag = "1")]
@@ -34,7 +35,7 @@ struct Question {
     proxy: String,
 }
 
-/// Calls a method and returns the first message of its answer, or the status and its text.
+/// Calls a gRPC method and returns its first response message, or the status code and message.
 async fn call(agent: &TestAgent, method: &str, token: &str, message: Vec<u8>) -> Result<Vec<u8>, String> {
     let stream = tokio::net::TcpStream::connect((agent.address.as_str(), 8502)).await.expect("a connection");
     let (mut sender, connection) =
@@ -49,9 +50,9 @@ async fn call(agent: &TestAgent, method: &str, token: &str, message: Vec<u8>) ->
         .header("x-consul-token", token)
         .body(Full::new(Bytes::from(body)))
         .expect("a request");
-    let answer = sender.send_request(request).await.expect("an answer");
+    let answer = sender.send_request(request).await.expect("a response");
     let status = |headers: &hyper::HeaderMap| {
-        let text = |name: &str| headers.get(name).map(|text| text.to_str().expect("text").to_owned());
+        let text = |name: &str| headers.get(name).map(|text| text.to_str().expect("a string").to_owned());
         text("grpc-status")
             .filter(|status| status != "0")
             .map(|status| format!("{status} {}", text("grpc-message").unwrap_or_default()))
@@ -112,18 +113,18 @@ fn the_grpc_port_answers_what_dataplanes_ask() {
     };
     let question = Question { node: "virtual".into(), proxy: "db-proxy".into() }.encode_to_vec();
     let bootstrap = ask("dataplane.DataplaneService/GetEnvoyBootstrapParams", &token, question.clone());
-    let found = Texts::decode(&bootstrap.expect("an answer")[..]).expect("a message");
+    let found = Texts::decode(&bootstrap.expect("a response")[..]).expect("a message");
     assert_eq!([found.second, found.fifth, found.eighth], ["db", "dc1", "virtual"]);
     for (method, rows) in [
         ("dataplane.DataplaneService/GetSupportedDataplaneFeatures", 4),
         ("serverdiscovery.ServerDiscoveryService/WatchServers", 1),
     ] {
-        let found = List::decode(&ask(method, &token, Vec::new()).expect("an answer")[..]).expect("a message");
+        let found = List::decode(&ask(method, &token, Vec::new()).expect("a response")[..]).expect("a message");
         assert_eq!(found.rows.len(), rows, "{method}");
-        let refused = ask(method, "", Vec::new()).expect_err("nobody");
+        let refused = ask(method, "", Vec::new()).expect_err("anonymous calls are denied");
         assert!(refused.starts_with("7 "), "{refused}");
     }
-    let roots = ask("connectca.ConnectCAService/WatchRoots", &token, Vec::new()).expect("an answer");
+    let roots = ask("connectca.ConnectCAService/WatchRoots", &token, Vec::new()).expect("a response");
     assert!(Texts::decode(&roots[..]).expect("a message").second.ends_with(".consul"));
     let stranger = Question { node: "virtual".into(), proxy: "other".into() }.encode_to_vec();
     for (method, message, status) in [
@@ -135,7 +136,7 @@ fn the_grpc_port_answers_what_dataplanes_ask() {
         ("dataplane.DataplaneService/GetEnvoyBootstrapParams", vec![0xff; 9], "3 "),
         ("dataplane.DataplaneService/GetEnvoyBootstrapParams", stranger, "5 "),
     ] {
-        let refused = ask(method, &token, message).expect_err("a refusal");
+        let refused = ask(method, &token, message).expect_err("an error status");
         assert!(refused.starts_with(status), "{method}: {refused}");
     }
 }
@@ -165,9 +166,9 @@ fn names_are_answered_over_grpc_as_the_token_may_see_them() {
         question.extend(label.as_bytes());
     }
     question.extend([0, 1, 0, 1]);
-    // number, code and answers of the header, and the address at the end
+    // ID, rcode and answer count from the header, and whether the packet ends with the address.
     let seen = |answer: &[u8]| (answer[1], answer[3] & 15, answer[7], answer.ends_with(&[127, 0, 0, 44]));
-    assert_eq!(seen(&ask(&token, question.clone()).expect("an answer")), (7, 0, 1, true));
-    assert_eq!(seen(&ask("", question).expect("an answer")), (7, 3, 0, false), "nobody may see it without a token");
-    assert_eq!(ask(&token, vec![1, 2, 3]).expect_err("no question"), "3 msg%20is%20no%20DNS%20question");
+    assert_eq!(seen(&ask(&token, question.clone()).expect("a response")), (7, 0, 1, true));
+    assert_eq!(seen(&ask("", question).expect("a response")), (7, 3, 0, false), "the service is hidden without a token");
+    assert_eq!(ask(&token, vec![1, 2, 3]).expect_err("an invalid query"), "3 msg%20is%20no%20DNS%20question");
 }

@@ -1,4 +1,4 @@
-//! `debug`: what a recording holds, and that it survives an interruption.
+//! `debug`: contents of the archive, and behavior on interruption.
 
 use crate::support::*;
 use std::collections::BTreeMap;
@@ -6,18 +6,18 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Files of an archive by name without the folder.
+/// Returns the files of an archive by name, without the top-level directory.
 fn unpack(path: &Path) -> BTreeMap<String, Vec<u8>> {
     let file = std::fs::File::open(path).expect("the archive");
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
     let mut files = BTreeMap::new();
     for entry in archive.entries().expect("a tar") {
-        let mut entry = entry.expect("whole");
+        let mut entry = entry.expect("a complete entry");
         let name = entry.path().expect("a name").to_string_lossy().into_owned();
         let mut content = Vec::new();
-        entry.read_to_end(&mut content).expect("whole");
+        entry.read_to_end(&mut content).expect("a complete entry");
         if entry.header().entry_type().is_file() {
-            files.insert(name.split_once('/').expect("in a folder").1.to_owned(), content);
+            files.insert(name.split_once('/').expect("a top-level directory").1.to_owned(), content);
         }
     }
     files
@@ -26,7 +26,7 @@ fn unpack(path: &Path) -> BTreeMap<String, Vec<u8>> {
 #[test]
 fn an_interrupted_recording_is_written_with_what_there_is() {
     let agent = dev().start();
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let output = folder.path().join("rec");
     let mut child = Command::new(BINARY)
         .args(["debug", "-capture=host", "-capture=agent", "-capture=cluster", "-capture=logs", "-duration=10m"])
@@ -35,7 +35,7 @@ fn an_interrupted_recording_is_written_with_what_there_is() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("it starts");
+        .expect("the command starts");
     let mut printed = BufReader::new(child.stdout.take().expect("piped"));
     let mut text = String::new();
     while !text.contains("Beginning capture interval") {
@@ -47,11 +47,11 @@ fn an_interrupted_recording_is_written_with_what_there_is() {
         std::fs::read_to_string(&log).is_ok_and(|text| text.contains("/v1/kv/noise"))
     });
     let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
-    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("it runs");
-    printed.read_to_string(&mut text).expect("text");
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("a running process");
+    printed.read_to_string(&mut text).expect("a string");
     let mut errors = String::new();
-    child.stderr.take().expect("piped").read_to_string(&mut errors).expect("text");
-    assert_eq!(child.wait().expect("it ends").code(), Some(0), "{text}{errors}");
+    child.stderr.take().expect("piped").read_to_string(&mut errors).expect("a string");
+    assert_eq!(child.wait().expect("completion").code(), Some(0), "{text}{errors}");
     assert_eq!(errors, "Error encountered during collection: stopping collection due to shutdown signal\n");
     let start = format!(
         "Starting debugger and capturing static information...\n Agent Version: '1.21.4'\n      Interval: '30s'\n      \
@@ -69,13 +69,13 @@ fn an_interrupted_recording_is_written_with_what_there_is() {
     assert_eq!((&json("index.json")["Version"], &json("index.json")["Interval"]), (&1.into(), &"30s".into()));
     assert!(json("host.json")["CPU"].is_array());
     assert!(String::from_utf8_lossy(&files["listpeers.json"]).starts_with("Node   ID "));
-    assert!(!output.exists(), "the folder is packed and gone");
+    assert!(!output.exists(), "the directory is archived and removed");
 }
 
 #[test]
 fn what_cannot_be_recorded_is_refused_first() {
     let agent = dev().start();
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let exists = format!("-output={}", folder.path().display());
     let existing = format!("output directory already exists: {}", folder.path().display());
     let cases: [(&[&str], &str); 5] = [

@@ -1,4 +1,4 @@
-//! Disks that are small, full or broken, and who may read what is on them.
+//! Small, full and failing disks, and permissions of the data directory.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -13,15 +13,15 @@ use std::process::Command;
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts one; says so when this user may not.
+    /// Mounts a tmpfs, or prints a skip message if that is not permitted.
     fn mount(path: &Path, mebibytes: u32) -> Option<SmallDisk> {
-        fs::create_dir_all(path).expect("a folder");
+        fs::create_dir_all(path).expect("a directory");
         let size = format!("size={mebibytes}m,mode=0700");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(path).output();
         match mounted {
             Ok(output) if output.status.success() => Some(SmallDisk(path.to_owned())),
             Ok(output) => {
-                println!("skipped, a file system of its own cannot be mounted: {}", stderr(&output).trim());
+                println!("skipped, a tmpfs cannot be mounted: {}", stderr(&output).trim());
                 None
             }
             Err(error) => {
@@ -31,7 +31,7 @@ impl SmallDisk {
         }
     }
 
-    /// Takes every byte that is left.
+    /// Fills the remaining space and returns the path of the filler file.
     fn fill(&self) -> PathBuf {
         let path = self.0.join("filler");
         let mut file = fs::File::create(&path).expect("a file");
@@ -56,13 +56,13 @@ fn noise(len: usize) -> Vec<u8> {
 
 #[test]
 fn writes_of_one_key_never_fill_a_small_disk() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let Some(_disk) = SmallDisk::mount(&folder.path().join("data"), 60) else { return };
     let mut agent = server().dir(folder.path()).start();
     let mut last = Vec::new();
     for _ in 0..250 {
         last = noise(400_000);
-        // a disk that is filled faster than a snapshot is written refuses for a moment
+        // Writes are briefly rejected if the disk fills faster than a snapshot can compact the log.
         wait_until("a write", || agent.put("/v1/kv/a", &last).status == 200);
     }
     let archive = folder.path().join("backup.snap");
@@ -74,7 +74,7 @@ fn writes_of_one_key_never_fill_a_small_disk() {
 
 #[test]
 fn a_server_whose_disk_others_have_filled_answers_what_it_knows_also_after_a_restart() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let Some(disk) = SmallDisk::mount(&folder.path().join("data"), 100) else { return };
     let mut agent = server().dir(folder.path()).start();
     agent.put_ok("/v1/kv/a", "1");
@@ -84,17 +84,18 @@ fn a_server_whose_disk_others_have_filled_answers_what_it_knows_also_after_a_res
     assert_eq!(agent.get("/v1/kv/a?raw").text(), "1");
     agent.restart_no_wait();
     let address = agent.http_address();
-    wait_until("a stale answer", || {
+    wait_until("a stale read", || {
         request(&address, "GET", "/v1/kv/a?raw&stale", &[], b"").is_ok_and(|answer| answer.text() == "1")
     });
-    assert_eq!(agent.child.try_wait().expect("it can be watched"), None, "it stays");
+    assert_eq!(agent.child.try_wait().expect("poll the process"), None, "the agent keeps running");
     fs::remove_file(filler).expect("removed");
     wait_until("a write when there is space again", || agent.put("/v1/kv/c", "1").status == 200);
     agent.restart();
     assert_eq!(agent.get("/v1/kv/c?raw").text(), "1");
 }
 
-/// Makes `fsync` and `fdatasync` fail as soon as the file in `BROKEN_DISK` is there.
+/// An `LD_PRELOAD` library that makes `fsync` and `fdatasync` fail once the file named by
+/// `BROKEN_DISK` exists.
 const BROKEN_SYNC: &str = r#"
 #define _GNU_SOURCE
 #include <errno.h>
@@ -112,7 +113,7 @@ int fdatasync(int fd) { return sync_with(SYS_fdatasync, fd); }
 
 #[test]
 fn a_server_whose_disk_fails_ends_with_an_error_and_works_when_it_is_started_anew() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let (source, library) = (folder.path().join("sync.c"), folder.path().join("sync.so"));
     fs::write(&source, BROKEN_SYNC).expect("written");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
@@ -130,16 +131,16 @@ fn a_server_whose_disk_fails_ends_with_an_error_and_works_when_it_is_started_ane
     fs::write(&broken, "").expect("written");
     let _ = request(&agent.http_address(), "PUT", "/v1/kv/b", &[], b"1");
     assert_eq!(agent.wait_exit(), Some(1));
-    assert!(agent.log().contains("This server cannot go on and ends, so that it is started anew"));
+    assert!(agent.log().contains("fatal server error, exiting so that the server can be restarted"));
     fs::remove_file(&broken).expect("removed");
     agent.restart();
     assert_eq!(agent.get("/v1/kv/a?raw").text(), "1");
     agent.put_ok("/v1/kv/c", "1");
 }
 
-/// Everything below `path` that others than its owner may read.
+/// Collects the paths under `path` that grant any permission to group or others.
 fn readable(path: &Path, found: &mut Vec<String>) {
-    let metadata = fs::symlink_metadata(path).expect("it is there");
+    let metadata = fs::symlink_metadata(path).expect("the path exists");
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         found.push(format!("{} {mode:o}", path.display()));
@@ -151,7 +152,7 @@ fn readable(path: &Path, found: &mut Vec<String>) {
 
 #[test]
 fn only_the_owner_reads_what_a_server_keeps_whatever_the_umask() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let script = folder.path().join("open");
     fs::write(&script, format!("#!/bin/sh\numask 0\nexec {BINARY} \"$@\"\n")).expect("written");
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("set");
@@ -196,9 +197,9 @@ fn three_servers_restore_an_archive_that_fits_into_no_message() {
         wait_until("the restored state", || server.get("/v1/kv/large/23?raw&stale").body == value);
         let archives = fs::read_dir(server.dir.join("data/raft/restores")).expect("readable");
         let largest = archives.map(|file| file.expect("a file").metadata().expect("its size").len()).max();
-        assert_eq!(largest, Some(archive.len() as u64), "it lies beside the log of {}", server.name);
+        assert_eq!(largest, Some(archive.len() as u64), "the archive is stored outside the log on {}", server.name);
     }
-    assert_eq!(cluster.leader(), leader, "nobody was kept from speaking");
+    assert_eq!(cluster.leader(), leader, "the transfer did not starve heartbeats");
     cluster.servers[follower].write("after", "1");
     cluster.wait_replicated("after", "1");
 }

@@ -1,4 +1,4 @@
-//! DNS as clients see it: packets over real UDP and TCP sockets.
+//! The DNS interface, tested with real UDP and TCP packets.
 
 use crate::support::*;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
@@ -27,19 +27,19 @@ pub fn ask(agent: &TestAgent, name: &str, kind: RecordType) -> Message {
 
 #[track_caller]
 pub fn ask_with(agent: &TestAgent, name: &str, kind: RecordType, edns: Option<u16>) -> Message {
-    let answer = agent.dns_udp(&question(name, kind, edns)).unwrap_or_else(|| panic!("no answer for {name}"));
+    let answer = agent.dns_udp(&question(name, kind, edns)).unwrap_or_else(|| panic!("no response for {name}"));
     Message::from_vec(&answer).expect("a DNS message")
 }
 
-/// Asks over a connection.
+/// Sends a query over TCP and returns the response.
 #[track_caller]
 fn ask_tcp(stream: &mut TcpStream, packet: &[u8]) -> Message {
-    stream.write_all(&(packet.len() as u16).to_be_bytes()).expect("the length goes out");
-    stream.write_all(packet).expect("the question goes out");
+    stream.write_all(&(packet.len() as u16).to_be_bytes()).expect("send the length");
+    stream.write_all(packet).expect("send the query");
     let mut length = [0; 2];
     stream.read_exact(&mut length).expect("a length");
     let mut answer = vec![0; usize::from(u16::from_be_bytes(length))];
-    stream.read_exact(&mut answer).expect("an answer");
+    stream.read_exact(&mut answer).expect("a response");
     Message::from_vec(&answer).expect("a DNS message")
 }
 
@@ -137,36 +137,36 @@ fn broken_packets_do_no_harm() {
     let good = question("node1.node.consul.", RecordType::A, None);
     let mut two_questions = good.clone();
     two_questions[5] = 2;
-    let answer = agent.dns_udp(&two_questions).expect("an answer");
+    let answer = agent.dns_udp(&two_questions).expect("a response");
     assert_eq!((answer.len(), answer[3] & 15), (12, ResponseCode::FormErr.low()));
     let mut update = good.clone();
     update[2] |= 5 << 3;
-    let answer = agent.dns_udp(&update).expect("an answer");
+    let answer = agent.dns_udp(&update).expect("a response");
     assert_eq!((answer.len(), answer[3] & 15), (12, ResponseCode::NotImp.low()));
     let socket = UdpSocket::bind((agent.address.as_str(), 0)).expect("a socket");
     let mut response = good.clone();
     response[2] |= 0x80;
     for broken in [&good[..7], &response, &good[..good.len() - 3], &[0xff; 40], &[0; 0]] {
-        socket.send_to(broken, agent.dns_address()).expect("the packet goes out");
+        socket.send_to(broken, agent.dns_address()).expect("send the packet");
     }
     for cut in 0..good.len() {
-        socket.send_to(&good[..cut], agent.dns_address()).expect("the packet goes out");
+        socket.send_to(&good[..cut], agent.dns_address()).expect("send the packet");
     }
     assert_eq!(data(&ask(&agent, "node1.node.consul.", RecordType::A)).len(), 1);
 }
 
-/// A recursor that answers what `answer` makes of a question; returns its address.
+/// Starts a mock recursor whose responses are filled in by `handler`, and returns its address.
 pub fn recursor(answer: impl Fn(&Name, RecordType, &mut Message) + Send + 'static) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = socket.local_addr().expect("an address").to_string();
     std::thread::spawn(move || {
         let mut buffer = [0; 512];
         while let Ok((length, client)) = socket.recv_from(&mut buffer) {
-            let mut message = Message::from_vec(&buffer[..length]).expect("a question");
+            let mut message = Message::from_vec(&buffer[..length]).expect("a query");
             message.metadata.message_type = MessageType::Response;
             let (name, kind) = (message.queries[0].name().clone(), message.queries[0].query_type());
             answer(&name, kind, &mut message);
-            socket.send_to(&message.to_vec().expect("a packet"), client).expect("the answer goes out");
+            socket.send_to(&message.to_vec().expect("a packet"), client).expect("send the response");
         }
     });
     address
@@ -185,7 +185,8 @@ fn foreign_names_go_to_the_recursors() {
     assert!(alias.metadata.recursion_available);
 }
 
-/// What the resolver of the C library asks: one family after the other, without EDNS, and the alias must lead to addresses.
+/// Mimics the libc resolver: A and AAAA are queried separately, without EDNS, and the CNAME chain
+/// must end in addresses.
 #[test]
 fn services_behind_a_chain_of_names_have_addresses_of_both_families() {
     let broken = recursor(|_, _, message| message.metadata.response_code = ResponseCode::ServFail);
@@ -238,9 +239,9 @@ fn an_answer_is_no_larger_than_the_resolver_announced() {
         register(&agent, &format!("n{last}"), &format!("10.0.0.{last}"), &service, "passing");
     }
     let packet = question(&format!("{name}.service.consul."), RecordType::A, Some(1232));
-    let answer = agent.dns_udp(&packet).expect("an answer");
+    let answer = agent.dns_udp(&packet).expect("a response");
     let answers = Message::from_vec(&answer).expect("a DNS message").answers.len();
-    assert!(answer.len() <= 1232 && answers == 72, "{answers} answers in {} bytes", answer.len());
+    assert!(answer.len() <= 1232 && answers == 72, "{answers} records in {} bytes", answer.len());
 }
 
 #[test]
@@ -258,12 +259,12 @@ fn a_wildcard_address_serves_both_families() {
         let server = format!("{host}:{dns}");
         let packet = question("0a010203.addr.consul.", RecordType::A, None);
         let socket = UdpSocket::bind(if host.starts_with('[') { "[::1]:0" } else { "127.0.0.1:0" }).expect("a socket");
-        // takes nothing from another address
+        // A connected socket only accepts responses from the address that it queried.
         socket.connect(&server).expect("a route");
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
-        socket.send(&packet).expect("the question goes out");
+        socket.send(&packet).expect("send the query");
         let mut buffer = [0; 512];
-        let length = socket.recv(&mut buffer).expect("an answer over UDP");
+        let length = socket.recv(&mut buffer).expect("a UDP response");
         assert_eq!(data(&Message::from_vec(&buffer[..length]).expect("a DNS message")), set(&["10.1.2.3"]));
         let answer = ask_tcp(&mut TcpStream::connect(&server).expect("a connection"), &packet);
         assert_eq!(data(&answer), set(&["10.1.2.3"]));
@@ -271,7 +272,7 @@ fn a_wildcard_address_serves_both_families() {
     drop(agent);
 }
 
-/// Whatever is asked for, what others count goes on.
+/// Client-chosen names must not create metric series, or they could crowd out real ones.
 #[test]
 fn made_up_names_have_no_metrics() {
     let agent = dev().arg(r#"-hcl=telemetry { prometheus_retention_time = "1h" }"#).start();

@@ -1,4 +1,4 @@
-//! What was acknowledged is still there after kill -9, and backups bring everything back.
+//! Durability of acknowledged writes across `kill -9`, and snapshot restores.
 
 use crate::support::*;
 use base64::Engine;
@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 const WRITERS: usize = 4;
 const ROUNDS: usize = 20;
 
-/// Writes `w<writer>/<number>` one after the other until the server is gone; returns the last acknowledged number.
+/// Writes `w<writer>/<number>` sequentially until a write fails, and returns the last acknowledged
+/// number.
 fn write_until_gone(address: &str, writer: usize, first: u64, acknowledged: &AtomicU64, stop: &AtomicBool) -> u64 {
     let mut last = first;
     while !stop.load(Ordering::Relaxed) {
@@ -38,7 +39,7 @@ fn entries(agent: &TestAgent, prefix: &str) -> BTreeMap<String, (String, u64)> {
         let value = row["Value"].as_str().unwrap_or_default();
         let bytes = base64::engine::general_purpose::STANDARD.decode(value).expect("base64");
         let index = row["ModifyIndex"].as_u64().expect("an index");
-        (row["Key"].as_str().expect("a key").to_owned(), (String::from_utf8(bytes).expect("text"), index))
+        (row["Key"].as_str().expect("a key").to_owned(), (String::from_utf8(bytes).expect("a string"), index))
     };
     rows.as_array().expect("a list").iter().map(decode).collect()
 }
@@ -83,7 +84,8 @@ fn acknowledged_writes_survive_twenty_kills_during_concurrent_writes() {
             let ordered = indexes.windows(2).all(|pair| pair[0] < pair[1]);
             assert!(ordered, "the indexes of writer {writer} are not in the order of its writes, seed {seed}");
             highest_index = highest_index.max(indexes.pop().unwrap_or(0));
-            // a write in flight at the kill may be there without an acknowledgement; numbering goes on behind it
+            // A write in flight at the kill may have been applied without an acknowledgement, so
+            // continue after it.
             *last = found.len() as u64;
         }
         let index = agent.get("/v1/kv/?keys").index();
@@ -124,7 +126,7 @@ fn recorded_archives_restore_with_the_contents_that_their_json_lists() {
         agent.put_ok("/v1/snapshot", &archive);
         let records = expected["records"].as_array().expect("records");
         let of_type = |kind: &str| records.iter().filter(|row| row["name"] == kind).map(|row| &row["record"]).collect();
-        // what belongs to members that are not here is cleaned up by the leader; the rest must be as listed
+        // The leader removes the state of absent members. Everything else must match the listing.
         let all: Vec<&Value> = of_type("KVS");
         let keys: Vec<&Value> = all.iter().copied().filter(|key| key["Session"] == "").collect();
         assert!(!keys.is_empty());
@@ -144,14 +146,14 @@ fn recorded_archives_restore_with_the_contents_that_their_json_lists() {
         for node in nodes.iter().filter(|row| !is_member(&row["Node"])) {
             assert!(catalog.contains(node["Node"].as_str().expect("a name")), "{} is missing", node["Node"]);
         }
-        // what has no table comes back unchanged
+        // Other record types survive a restore and a new snapshot.
         let saved = agent.dir.join("again.snap");
         std::fs::write(&saved, agent.get("/v1/snapshot").body).expect("a file");
         let inspect = run_cli(BINARY, &["snapshot", "inspect", "-format=json", &saved.to_string_lossy()], &[], b"");
         let stats: Value = serde_json::from_slice(&inspect.stdout).expect("JSON");
         for kind in ["ACLToken", "ACLPolicy", "ConfigEntry", "PreparedQuery"] {
             let count = |kind: &str| expected["totals_by_type"][kind]["count"].as_u64().unwrap_or(0);
-            // intentions of the old form, of one destination here, become a config entry
+            // The legacy intentions, which all have one destination here, become one config entry.
             let wanted = count(kind) + if kind == "ConfigEntry" { count("Intention") } else { 0 };
             let row = stats["Stats"].as_array().expect("stats").iter().find(|row| row["Name"] == kind);
             assert_eq!(row.and_then(|row| row["Count"].as_u64()).unwrap_or(0), wanted, "{name}: {kind}");

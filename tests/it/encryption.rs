@@ -1,4 +1,5 @@
-//! Gossip with keys, wrong keys, wrong clusters and addresses that are not allowed.
+//! Gossip encryption, key rotation, and rejection of agents with the wrong key, datacenter, name or
+//! address.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -13,7 +14,7 @@ fn encrypted(key: &str) -> String {
     format!("encrypt = {key:?}")
 }
 
-/// Joins must fail and leave both sides as they were.
+/// Asserts that joins fail in both directions and change neither member list.
 #[track_caller]
 fn assert_kept_out(stranger: &TestAgent, server: &TestAgent, members: usize) {
     let joined = stranger.cli(&["join", &server.address]);
@@ -37,14 +38,14 @@ fn only_agents_with_the_key_get_in() {
     let open = member("open").start();
     assert_kept_out(&open, server, 3);
     let friend = cluster.client("c1").hcl(&encrypted(&key)).start();
-    wait_until("the friend in the catalog", || friend.health_of_node("c1") == "passing");
+    wait_until("the client in the catalog", || friend.health_of_node("c1") == "passing");
     server.wait_alive(4);
 }
 
 #[test]
 fn a_stranger_that_keeps_knocking_does_not_fill_the_log() {
     if testing_reference() {
-        println!("skipped: the reference logs every packet");
+        println!("skipped: Consul logs every packet");
         return;
     }
     let cluster = cluster_with(1, |builder| builder.hcl(&encrypted(&new_key())));
@@ -54,11 +55,11 @@ fn a_stranger_that_keeps_knocking_does_not_fill_the_log() {
     wait_until("twenty tries", || stranger.log().matches("will retry").count() >= 20);
     let log = server.log();
     let after = log.lines().filter(|line| line.contains("WARN") || line.contains("ERROR")).count();
-    assert!(after > before, "it is told once");
-    assert!(after - before <= 5, "{} lines about one stranger:\n{log}", after - before);
+    assert!(after > before, "the failure is logged at least once");
+    assert!(after - before <= 5, "{} lines about one rejected agent:\n{log}", after - before);
 }
 
-/// Keys by pool, as `keyring -list` prints them: `key [have/all]`.
+/// Returns the key lines of `keyring -list`, as `key [have/all]` for each pool.
 fn listed(agent: &TestAgent, args: &[&str]) -> Vec<String> {
     let text = agent.cli_ok(&[&["keyring"], args].concat());
     text.lines()
@@ -74,7 +75,7 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
     let client = cluster.client("c1").hcl(&encrypted(&old)).start();
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     for server in &cluster.servers {
-        wait_until("everybody in the WAN pool", || server.wan_members().len() == 3);
+        wait_until("all servers in the WAN pool", || server.wan_members().len() == 3);
     }
     let server = &cluster.servers[cluster.follower()];
     // three servers in the WAN pool, all four agents in the LAN pool
@@ -102,9 +103,9 @@ fn keys_are_rotated_across_the_cluster_and_survive_restarts() {
     assert_kept_out(&late, server, 4);
     drop(late);
     let friend = cluster.client("c3").hcl(&encrypted(&new)).start();
-    wait_until("the friend in the catalog", || friend.health_of_node("c3") == "passing");
+    wait_until("the client in the catalog", || friend.health_of_node("c3") == "passing");
 
-    // the file counts, not the key of the configuration
+    // The keyring file takes precedence over the configured key.
     let follower = cluster.follower();
     cluster.servers[follower].kill();
     cluster.servers[follower].restart_member();
@@ -133,7 +134,7 @@ fn two_agents_of_one_name_do_not_both_get_in() {
     let second = cluster.client("twin").start();
     let known =
         |agent: &TestAgent| agent.ask_json("/v1/catalog/node/twin")["Node"]["Address"].as_str().map(str::to_owned);
-    wait_until("a word about the conflict", || {
+    wait_until("the conflict to be logged", || {
         let words = ["conflict", "is reserved by node"];
         [&first, &second, &cluster.servers[0]].iter().any(|agent| {
             let log = agent.log().to_lowercase();

@@ -1,4 +1,5 @@
-//! What crosses a whole cluster: user events, coordinates, remote execution, locks; and answers while servers are away.
+//! Cluster-wide features: user events, network coordinates, remote execution, locks, and reads
+//! during a server outage.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -53,13 +54,13 @@ fn events_reach_the_agents_that_they_are_meant_for() {
     for (number, (filter, wanted)) in cases.iter().enumerate() {
         let name = format!("filtered-{number}");
         cluster.servers[number % 3].put_ok(&format!("/v1/event/fire/{name}{filter}"), "");
-        // what comes after it has passed everybody who could have got it
+        // A later unfiltered event shows that the filtered one has had time to reach every agent.
         cluster.servers[number % 3].put_ok(&format!("/v1/event/fire/after-{number}"), "");
         for agent in &everyone {
             let names = |agent: &TestAgent| -> Vec<String> {
                 events(agent).iter().filter_map(|event| event["Name"].as_str().map(str::to_owned)).collect()
             };
-            wait_until("the event behind it", || names(agent).contains(&format!("after-{number}")));
+            wait_until("the marker event", || names(agent).contains(&format!("after-{number}")));
             if wanted.contains(&agent.name.as_str()) {
                 wait_until("the filtered event", || names(agent).contains(&name));
             } else {
@@ -70,7 +71,7 @@ fn events_reach_the_agents_that_they_are_meant_for() {
     let index = first.get("/v1/event/list").index();
     let waiter = {
         let (address, target) = (first.http_address(), format!("/v1/event/list?wait=30s&index={index}"));
-        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+        std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
     };
     second.put_ok("/v1/event/fire/last", "");
     let woken = waiter.join().expect("the waiter ends").json();
@@ -93,10 +94,10 @@ fn coordinates_tell_distances_and_sort_answers() {
         let rtt = client.cli_ok(args);
         assert!(rtt.starts_with("Estimated ") && rtt.contains(" ms (using LAN coordinates)"), "{rtt}");
     }
-    let unknown = client.cli(&["rtt", "s1", "nobody"]);
+    let unknown = client.cli(&["rtt", "s1", "missing"]);
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("Could not find a coordinate for node"), "{}", stderr(&unknown));
-    // two nodes far away in opposite directions; what lives on this machine is in the middle
+    // Two distant nodes in opposite directions, with the real agents near the origin.
     for (node, place) in [("east", 2.0), ("west", -3.0)] {
         client.put_ok("/v1/catalog/register", format!(r#"{{"Node":"{node}","Address":"10.0.0.1"}}"#));
         let coordinate = format!(r#"{{"Vec":[{place},0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#);
@@ -126,7 +127,7 @@ fn cached_answers_and_names_outlive_the_servers() {
     client.put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#);
     let target = "/v1/health/service/web?cached";
     let rows = |answer: &Response| answer.json().as_array().map_or(0, Vec::len);
-    wait_until("a cached answer with the service", || {
+    wait_until("a cached response with the service", || {
         client.ask(target).is_some_and(|answer| answer.status == 200 && rows(&answer) == 1)
     });
     let hit = client.get(target);

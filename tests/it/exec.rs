@@ -4,7 +4,7 @@ use crate::support::cluster::{cluster, cluster_with};
 use crate::support::*;
 use std::process::Output;
 
-/// An agent that takes part in remote execution.
+/// Starts an agent with remote execution enabled.
 fn willing() -> TestAgent {
     dev().arg("-hcl=disable_remote_exec = false").start()
 }
@@ -13,7 +13,7 @@ fn exec(agent: &TestAgent, args: &[&str], stdin: &[u8]) -> Output {
     agent.cli_with_stdin(&[&["exec", "-wait=1s"], args].concat(), stdin)
 }
 
-/// The lines of an output in a fixed order: nodes and keys come as they please.
+/// Returns the output lines sorted, because nodes and keys arrive in any order.
 fn sorted(output: &Output) -> Vec<String> {
     let mut lines: Vec<String> = stdout(output).lines().map(str::to_owned).collect();
     lines.sort();
@@ -23,7 +23,7 @@ fn sorted(output: &Output) -> Vec<String> {
 #[test]
 fn output_and_exit_code_come_back() {
     let agent = willing();
-    // Words, standard input, exit code, lines.
+    // (arguments, stdin, exit code, output lines)
     type Case<'a> = (&'a [&'a str], &'a [u8], i32, &'a [&'a str]);
     let cases: [Case<'_>; 4] = [
         (

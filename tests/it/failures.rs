@@ -1,4 +1,4 @@
-//! Servers are killed, restarted, moved and replaced; what was acknowledged stays.
+//! Servers are killed, restarted, moved and replaced, and no acknowledged write may be lost.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -42,10 +42,11 @@ impl Writer {
     #[track_caller]
     fn wait_more(&self, count: usize) {
         let wanted = self.acknowledged.load(Ordering::Relaxed) + count;
-        wait_until("writes go on", || self.acknowledged.load(Ordering::Relaxed) >= wanted);
+        wait_until("more acknowledged writes", || self.acknowledged.load(Ordering::Relaxed) >= wanted);
     }
 
-    /// Ends writing; every acknowledged write must be found by a consistent read through each of these agents.
+    /// Stops writing and asserts that a consistent read through each agent finds every acknowledged
+    /// write.
     #[track_caller]
     fn check<'a>(self, agents: impl IntoIterator<Item = &'a TestAgent>) {
         self.stop.store(true, Ordering::Relaxed);
@@ -95,7 +96,7 @@ fn writes_go_on_when_a_follower_is_killed() {
     writer.wait_more(20);
     cluster.servers[victim].kill();
     writer.wait_more(50);
-    assert_eq!(cluster.leader(), leader, "losing a follower does not cost the leader its place");
+    assert_eq!(cluster.leader(), leader, "losing a follower causes no election");
     cluster.servers[victim].restart_member();
     writer.wait_more(20);
     cluster.wait_alive(3);
@@ -185,7 +186,8 @@ fn the_last_server_of_a_lost_cluster_is_recovered_with_peers_json() {
     cluster.servers[0].write("kept", "1");
     cluster.wait_replicated("kept", "1");
     let id = cluster.servers[0].get("/v1/agent/self").json()["Config"]["NodeID"].as_str().expect("an id").to_owned();
-    // what it has applied was acknowledged by the others and need not be on its own disk before it stops
+    // Stop gracefully: applied entries were committed by the other servers and may not be on this
+    // server's disk yet.
     let mut last = cluster.servers.remove(0);
     last.stop();
     for server in &mut cluster.servers {
@@ -227,7 +229,7 @@ fn a_server_that_joins_gets_snapshot_and_log_while_writes_go_on() {
     writer.check(&cluster.servers);
 }
 
-/// Dead servers are not waited for.
+/// Makes autopilot remove dead servers quickly.
 const IMPATIENT: &str = "autopilot { dead_server_timeout = \"1s\" }";
 
 #[test]
@@ -246,7 +248,7 @@ fn autopilot_removes_dead_servers_but_never_too_many() {
         wait_until("no node in the catalog", || !server.lists_node(name));
     }
     server.write("after", "1");
-    // of the three that are left one more may go, the last two never
+    // One of the remaining three may still be removed, but never one of the last two.
     cluster.servers.retain(|server| !gone.contains(&server.name));
     let follower = cluster.follower();
     cluster.servers[follower].kill();
@@ -264,7 +266,7 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
         let created = cluster.servers[old].put_ok("/v1/session/create", body).json();
         created["ID"].as_str().expect("an id").to_owned()
     };
-    // not tied to a node's health, so that only their own rules end them
+    // These sessions have no node checks, so only their own TTL or a destroy ends them.
     let holder = create(r#"{"NodeChecks":[],"LockDelay":"1h"}"#);
     let rival = create(r#"{"NodeChecks":[],"LockDelay":"0s"}"#);
     let brief = create(r#"{"NodeChecks":[],"TTL":"10s","LockDelay":"0s","Behavior":"delete"}"#);
@@ -284,17 +286,17 @@ fn sessions_and_their_locks_survive_the_loss_of_the_leader() {
     assert_ne!(old, new);
     let server = &cluster.servers[new];
     let taken = |key: &str, session: &str| {
-        let answer = wait_for("an answer of the new leader", || {
+        let answer = wait_for("a response from the new leader", || {
             let answer = server.try_put(&format!("/v1/kv/{key}?acquire={session}"), "rival").ok()?;
             (answer.status == 200).then_some(answer)
         });
         answer.text().trim() == "true"
     };
     assert!(!taken("held", &rival), "the lock is still held");
-    assert!(!taken("lost", &rival), "the delay of a lost lock goes on under the new leader");
+    assert!(!taken("lost", &rival), "the lock delay continues under the new leader");
     assert!(taken("held", &holder), "the holder keeps it");
-    // the time to live starts anew under the new leader, and ends there
-    wait_until("the session with a time to live to end", || server.get("/v1/kv/brief").status == 404);
+    // The new leader restarts the TTL timer and then expires the session.
+    wait_until("the TTL session to expire", || server.get("/v1/kv/brief").status == 404);
     assert_eq!(server.get("/v1/kv/held?raw").text(), "rival");
 }
 
@@ -311,8 +313,8 @@ fn a_session_without_checks_outlives_the_server_that_was_replaced() {
     let new = cluster.joining_server("s4").start();
     cluster.servers.push(new);
     let voters = || cluster.leader_now().map(|leader| cluster.servers[leader].raft_servers()).unwrap_or_default();
-    // autopilot makes the dead one leave in the round in which it removes it, if at all
-    wait_until("the new server in the place of the dead one", || {
+    // If autopilot force-leaves the dead server at all, it does so in the round that removes it.
+    wait_until("the new server to replace the dead one", || {
         let voters = voters();
         voters.len() == 3
             && voters.iter().any(|peer| peer["Node"] == "s4")
@@ -340,7 +342,8 @@ fn autopilot_keeps_as_many_voters_as_it_was_told_to() {
     for name in &dead {
         wait_until("the loss of both noticed", || matches!(server.known_member(name), "failed" | "left"));
     }
-    // a write takes part in the leader's rounds: several of them remove nobody any more
+    // The writes give the leader time for more autopilot rounds, which must not remove another
+    // server.
     for round in 0..20 {
         server.write("round", &round.to_string());
         assert_eq!(server.raft_servers().len(), 4);

@@ -1,8 +1,9 @@
-//! Random faults by seed while clients read, write and swap keys through different servers; the history must be
-//! linearizable.
+//! Jepsen-style test: seeded random faults while clients read, write and compare-and-swap keys
+//! through different servers. The history must be linearizable.
 //!
-//! A short round runs with the other tests. A long one: `TRIBUNE_FAULT_SECONDS=300 cargo test --test it faults::`;
-//! `TRIBUNE_FAULT_SEED=n` repeats the faults and choices of a run (not the scheduling of the machine).
+//! A short run is part of the test suite. For a long one, use `TRIBUNE_FAULT_SECONDS=300 cargo test
+//! --test it faults::`. `TRIBUNE_FAULT_SEED=n` repeats the faults and operations of a run, but not
+//! the machine's scheduling.
 
 use crate::support::cluster::*;
 use crate::support::network::{self, Network};
@@ -16,19 +17,19 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tribune_simulation::linearizability::{self, Event, MAX_PER_KEY, Operation, Value};
 
-/// Clients at work.
+/// Number of concurrent clients.
 const CLIENTS: usize = 6;
 /// Keys in use at the same time.
 const KEYS: usize = 4;
-/// How long a client waits for an answer; then nobody knows what happened.
+/// Timeout for one operation, after which its outcome is unknown.
 const PATIENCE_OF_CLIENTS: Duration = Duration::from_secs(3);
 
-/// What all clients share.
+/// State shared by all clients.
 struct Shared {
     addresses: Vec<String>,
     started: Instant,
     stop: AtomicBool,
-    /// Every write has a value of its own.
+    /// Makes every written value unique.
     next_value: AtomicU64,
     keys: Mutex<Keys>,
     answered: AtomicU64,
@@ -43,7 +44,7 @@ struct Keys {
 impl Keys {
     fn choose(&mut self, random: &mut StdRng) -> u32 {
         let place = random.random_range(0..self.used.len());
-        // room for the last reads of all clients at the end
+        // Reserve capacity for the final reads.
         if self.used[place].1 + 8 >= MAX_PER_KEY {
             self.used[place] = (self.next, 0);
             self.next += 1;
@@ -58,7 +59,8 @@ impl Shared {
         self.started.elapsed().as_nanos() as u64
     }
 
-    /// Sends one operation and tells what is known about it; `None` for a read without answer and for what was not sent.
+    /// Sends one operation and returns its history event and, for reads, the modify index. Returns
+    /// `None` for a read without a response and for an operation that was never sent.
     fn send(&self, server: usize, key: u32, request: Request) -> Option<(Event, Option<u64>)> {
         let address = format!("{}:8500", self.addresses[server]);
         let text = |value: Value| value.map_or_else(String::new, |value| value.to_string());
@@ -89,7 +91,7 @@ impl Shared {
                 let row = &answer.json()[0];
                 let bytes = base64::Engine::decode(
                     &base64::engine::general_purpose::STANDARD,
-                    row["Value"].as_str().expect("every value that is written has a text"),
+                    row["Value"].as_str().expect("written values are never empty"),
                 );
                 let value = String::from_utf8(bytes.expect("base64")).expect("digits").parse().expect("a number");
                 Some((event(Operation::Read(Some(value)), answered), row["ModifyIndex"].as_u64()))
@@ -113,7 +115,7 @@ enum Request {
     Swap { expected: Value, index: u64, new: u64 },
 }
 
-/// One client: random operations on random keys through random servers until the end.
+/// Runs one client: random operations on random keys through random servers until stopped.
 fn client(shared: &Shared, seed: u64) -> Vec<Event> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut history = Vec::new();
@@ -126,7 +128,7 @@ fn client(shared: &Shared, seed: u64) -> Vec<Event> {
         let key = shared.keys.lock().expect("no client panics with the keys").choose(&mut random);
         let fresh = shared.next_value.fetch_add(1, Ordering::Relaxed);
         let request = match random.random_range(0..100) {
-            // a default read of the reference may be as old as the lease of its leader
+            // In Consul, a default-mode read may be stale for up to the leader lease.
             0..35 => Request::Read { consistent: testing_reference() },
             35..45 => Request::Read { consistent: true },
             45..70 => Request::Write(Some(fresh)),
@@ -150,7 +152,7 @@ fn client(shared: &Shared, seed: u64) -> Vec<Event> {
             }
             None => {
                 server = random.random_range(0..shared.addresses.len());
-                // nobody is served faster by asking a dead server more often
+                // Back off instead of spinning on a dead server.
                 std::thread::sleep(Duration::from_millis(5));
             }
         }
@@ -158,18 +160,18 @@ fn client(shared: &Shared, seed: u64) -> Vec<Event> {
     history
 }
 
-/// What can happen to servers.
+/// A fault and the number of servers that it affects.
 #[derive(Debug, Clone, Copy)]
 enum Fault {
-    /// SIGKILL for some, started again.
+    /// SIGKILL, followed by a restart.
     Kill(usize),
-    /// SIGSTOP for some, continued.
+    /// SIGSTOP, followed by SIGCONT.
     Pause(usize),
-    /// Some are cut off from the others.
+    /// A network partition from the other servers.
     Partition(usize),
 }
 
-/// Faults until the time is over; every server runs and is connected afterwards.
+/// Injects faults for `time`. Afterwards, every server is running and connected.
 fn nemesis(cluster: &mut Cluster, network: Option<&Network>, random: &mut StdRng, time: Duration) {
     let count = cluster.servers.len();
     let minority = (count - 1) / 2;
@@ -179,7 +181,7 @@ fn nemesis(cluster: &mut Cluster, network: Option<&Network>, random: &mut StdRng
         faults.extend([Fault::Partition(1), Fault::Partition(minority), Fault::Partition(minority)]);
     }
     let end = Instant::now() + time;
-    // the faults themselves are a schedule in time, which no condition could stand for
+    // Faults follow a time schedule, so sleeping is intended here.
     let pass = |time: Duration| std::thread::sleep(time.min(end.saturating_duration_since(Instant::now())));
     while Instant::now() < end {
         pass(Duration::from_millis(random.random_range(300..2500)));
@@ -239,7 +241,7 @@ fn run(mut cluster: Cluster, network: Option<&Network>) {
         })
         .collect();
     nemesis(&mut cluster, network, &mut random, time);
-    // healed: everybody works again
+    // All faults have ended, so the cluster must recover.
     for server in &mut cluster.servers {
         server.wait_ready();
     }
@@ -257,7 +259,7 @@ fn run(mut cluster: Cluster, network: Option<&Network>) {
     }
     let unknown = history.iter().filter(|event| event.answered.is_none()).count();
     println!("{} operations on {keys} keys, {unknown} with unknown outcome", history.len());
-    assert!(history.len() - unknown > 200, "too little was answered to prove anything, seed {seed}");
+    assert!(history.len() - unknown > 200, "too few operations completed to prove anything, seed {seed}");
     if let Err(violation) = linearizability::check(&history) {
         panic!("seed {seed}: {violation}");
     }

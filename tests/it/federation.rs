@@ -1,4 +1,5 @@
-//! Datacenters whose servers reach each other through mesh gateways only: what servers say of their own address leads nowhere.
+//! WAN federation through mesh gateways. The servers' advertised WAN addresses are unreachable, so
+//! all traffic must use the gateways.
 
 use crate::support::cluster::*;
 use crate::support::mesh::*;
@@ -8,10 +9,9 @@ use crate::support::*;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-const PAGE: &str = include_str!("../../docs/mesh.md");
-const HEADING: &str = "Servers that reach each other through gateways";
+const PAGE: &str = include_str!("../../docs/mesh-federation.md");
 
-/// What versions before 1.12 understand of the page's configuration for all servers.
+/// The page's configuration for all servers, in the syntax of Consul before 1.12.
 const OLD: &str = r#"
 primary_datacenter = "east"
 connect {
@@ -26,13 +26,13 @@ verify_outgoing = true
 verify_server_hostname = true
 "#;
 
-/// A configuration of the page, by the comment on its first line.
+/// Returns the configuration block of the page with this title comment.
 fn of_page(title: &str) -> &'static str {
-    let mut found = blocks(PAGE).into_iter().filter(|block| block.heading == HEADING && block.title() == title);
+    let mut found = blocks(PAGE).into_iter().filter(|block| block.title() == title);
     found.next().expect("the page has this configuration").text
 }
 
-/// A server of a datacenter that is not started yet. `gateway` is one of the primary datacenter.
+/// Returns a builder for a server. `gateway` is the address of a gateway in the primary datacenter.
 fn prepared(
     binary: &str,
     authority: &Authority,
@@ -53,7 +53,7 @@ fn prepared(
     }
 }
 
-/// The only server of a datacenter, which other datacenters are told to find where nobody is.
+/// Starts the only server of a datacenter, with an advertised WAN address on which nothing listens.
 fn server_in(binary: &str, authority: &Authority, datacenter: &str, gateway: Option<&str>) -> TestAgent {
     let server = prepared(binary, authority, (datacenter, 1), gateway).server_of(1);
     server.hcl(&format!("advertise_addr_wan = {:?}", own_address())).start()
@@ -70,25 +70,25 @@ fn is_answered(agent: &TestAgent, datacenter: &str) -> bool {
     agent.ask(&format!("/v1/catalog/nodes?dc={datacenter}")).is_some_and(|answer| answer.status == 200)
 }
 
-/// Names of the datacenters that have told of their gateways.
+/// Returns the datacenters whose gateways are in the federation state.
 fn told(agent: &TestAgent) -> BTreeSet<String> {
     let gateways = agent.ask_json("/v1/internal/federation-states/mesh-gateways");
     gateways.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
-/// Two datacenters, the first of them the primary one, each of a binary.
+/// Federates two datacenters, each running one of `binaries`. The first is the primary.
 fn federate(authority: &Authority, binaries: [&str; 2]) -> ([TestAgent; 2], [ProxyProcess; 2]) {
     let east = server_in(binaries[0], authority, "east", None);
     let (east_gateway, place) = gateway(&east);
     wait_until("the primary knows its gateway", || told(&east) == BTreeSet::from(["east".to_owned()]));
     let west = server_in(binaries[1], authority, "west", Some(&place));
-    wait_until("the primary answers", || is_answered(&west, "east"));
+    wait_until("the primary responds", || is_answered(&west, "east"));
     let (west_gateway, _) = gateway(&west);
     wait_until("the primary reaches the new datacenter", || is_answered(&east, "west"));
     let both = BTreeSet::from(["east".to_owned(), "west".to_owned()]);
     for agent in [&east, &west] {
-        wait_until("both have told of their gateways", || told(agent) == both);
-        wait_until("both servers alive in the pool of all", || {
+        wait_until("both gateways in the federation state", || told(agent) == both);
+        wait_until("both servers alive in the WAN pool", || {
             let members = agent.wan_members();
             members.len() == 2 && members.values().all(|status| *status == "alive")
         });
@@ -96,7 +96,8 @@ fn federate(authority: &Authority, binaries: [&str; 2]) -> ([TestAgent; 2], [Pro
     ([east, west], [east_gateway, west_gateway])
 }
 
-/// What crosses datacenters in any case. A server that had no gateway yet may just be held for dead, until it has joined again.
+/// Asserts that writes, config entries and snapshots cross datacenters. Retries, because a server
+/// that had no gateway yet may be marked as failed until it rejoins.
 fn everything_crosses(east: &TestAgent, west: &TestAgent) {
     for (agent, target, text) in [(east, "west", "from east"), (west, "east", "from west")] {
         let target = format!("/v1/kv/key?dc={target}");
@@ -104,14 +105,14 @@ fn everything_crosses(east: &TestAgent, west: &TestAgent) {
     }
     assert_eq!((east.read("key"), west.read("key")), (Some("from west".into()), Some("from east".into())));
     east.put_ok("/v1/config", json!({ "Kind": "service-defaults", "Name": "web", "Protocol": "http" }).to_string());
-    wait_until("the copy of the entry", || west.ask_json("/v1/config/service-defaults/web")["Protocol"] == "http");
-    let folder = tempfile::tempdir().expect("a folder");
+    wait_until("the entry to replicate", || west.ask_json("/v1/config/service-defaults/web")["Protocol"] == "http");
+    let folder = tempfile::tempdir().expect("a directory");
     for (agent, other) in [(east, "west"), (west, "east")] {
         let archive = folder.path().join(other).display().to_string();
         let datacenter = format!("-datacenter={other}");
         let save = ["snapshot", "save", &datacenter, &archive];
         let inspect = || stdout(&run_cli(BINARY, &["snapshot", "inspect", &archive], &[], b""));
-        // what the datacenters know of each other's gateways is copied a little later
+        // Federation states are replicated asynchronously.
         wait_until("a snapshot of the other datacenter with its gateways", || {
             agent.cli(&save).status.success() && inspect().contains("FederationState")
         });
@@ -129,10 +130,10 @@ fn servers_reach_each_other_through_gateways_alone() {
 
     east_gateway.terminate();
     assert_eq!(east_gateway.wait_exit(), Some(0));
-    wait_until("no way without the gateway", || !is_answered(&west, "east") && !is_answered(&east, "west"));
+    wait_until("no connectivity without the gateway", || !is_answered(&west, "east") && !is_answered(&east, "west"));
     let (_again, _) = gateway(&east);
     for (agent, other) in [(&east, "west"), (&west, "east")] {
-        wait_until("the way is back", || is_answered(agent, other));
+        wait_until("connectivity to return", || is_answered(agent, other));
     }
 }
 
@@ -148,7 +149,7 @@ fn datacenters_with_several_servers_go_on_without_their_leaders() {
     let (_east_gateway, place) = gateway(&east.servers[east.follower()]);
     let west = several("west", Some(&place));
     for server in &west.servers {
-        wait_until("the primary answers", || is_answered(server, "east"));
+        wait_until("the primary responds", || is_answered(server, "east"));
     }
     let (_west_gateway, _) = gateway(&west.servers[west.follower()]);
     let mut both = [east, west];
@@ -156,8 +157,8 @@ fn datacenters_with_several_servers_go_on_without_their_leaders() {
     let whole = |both: &[Cluster; 2]| {
         for (cluster, other) in both.iter().zip(others) {
             for server in &cluster.servers {
-                wait_until("the other datacenter answers", || is_answered(server, other));
-                wait_until("all servers alive in the pool of all", || {
+                wait_until("the other datacenter responds", || is_answered(server, other));
+                wait_until("all servers alive in the WAN pool", || {
                     let members = server.wan_members();
                     members.len() == 2 * EACH && members.values().all(|status| *status == "alive")
                 });
@@ -197,7 +198,7 @@ fn envoys_let_servers_through_too() {
     let args = ["-gateway=mesh", "-register", "-expose-servers", "-address", &place];
     let _envoy = connect_envoy(&east, &args);
     let west = server_in(BINARY, &authority, "west", Some(&place));
-    wait_until("the primary answers", || is_answered(&west, "east"));
+    wait_until("the primary responds", || is_answered(&west, "east"));
     let (_west_gateway, _) = gateway(&west);
     wait_until("the primary reaches the new datacenter", || is_answered(&east, "west"));
     everything_crosses(&east, &west);
@@ -216,12 +217,12 @@ fn a_datacenter_of_consul_is_reached_through_gateways_too() {
     }
 }
 
-/// What `health` says.
+/// Returns the output of `health`.
 fn health(agent: &TestAgent) -> String {
     stdout(&agent.cli(&["health"]))
 }
 
-/// Waits until `health` names a fault with its remedy.
+/// Waits until `health` reports a fault with this remedy.
 #[track_caller]
 fn blames(agent: &TestAgent, fault: &str, remedy: &str) {
     wait_until(&format!("{fault:?} and {remedy:?}"), || {
@@ -236,7 +237,7 @@ fn blames_nobody(agent: &TestAgent) {
     wait_until("no fault", || health(agent).ends_with("Nothing is broken.\n"));
 }
 
-/// Registers a gateway that the agent runs, as the page has it.
+/// Registers an agent-run gateway from the page's definition.
 fn register_gateway(agent: &TestAgent, text: &str) {
     let own = &agent.address;
     let text = text.replace("10.0.0.1", own).replace("198.51.100.1", own);
@@ -257,11 +258,11 @@ fn health_says_what_keeps_datacenters_behind_gateways_apart() {
     let east = start("east", None);
     blames(&east, "there is no mesh gateway", "-expose-servers");
     register_gateway(&east, &deaf);
-    blames(&east, "the mesh gateway mesh-gateway on east-s1 lets none through", "-expose-servers");
+    blames(&east, "the mesh gateway mesh-gateway on east-s1 does not expose the servers", "-expose-servers");
     let west = start("west", Some(&format!("{}:8443", east.address)));
     blames(&west, "the primary datacenter east is unknown here: dial server.east.consul", "-expose-servers");
     register_gateway(&east, whole);
-    blames(&east, "1 of 1 servers of the datacenter west cannot be asked: west-s1", "-expose-servers");
+    blames(&east, "1 of 1 servers of the datacenter west are unreachable: west-s1", "-expose-servers");
     register_gateway(&west, whole);
     blames_nobody(&east);
     blames_nobody(&west);
@@ -272,7 +273,7 @@ fn health_says_which_names_of_datacenters_are_wrong() {
     let authority = Authority::new("servers");
     let start = |datacenter: &str, more: &str| {
         let node = format!("{datacenter}-s1");
-        // both have the name of the first
+        // Both certificates are for `dc1`.
         let files = authority.make(&node, &["server.dc1.consul", &format!("{node}.server.dc1.consul")], Life::Valid);
         let tls = format!(
             "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?}
@@ -286,7 +287,7 @@ fn health_says_which_names_of_datacenters_are_wrong() {
     let one = start("dc1", "");
     let other = start("dc2", &format!("primary_datacenter = \"dc3\"\nretry_join_wan = [{:?}]", one.address));
     blames(&one, "not server.dc2.consul", "-dc=dc2");
-    blames(&other, "other datacenters refuse the servers of dc2: x509: ", "correct datacenter");
+    blames(&other, "other datacenters reject the servers of dc2: x509: ", "correct datacenter");
     blames(&other, "the primary datacenter dc3 is unknown here", "primary_datacenter");
     let upstream = json!({ "DestinationName": "db", "Datacenter": "dc9", "LocalBindPort": 5432 });
     let sidecar = json!({ "SidecarService": { "Proxy": { "Upstreams": [upstream] } } });
@@ -321,7 +322,7 @@ fn health_says_which_upstreams_lead_nowhere() {
     service(&agent, "db", 1).with("Connect", json!({ "SidecarService": {} })).register(&agent);
     let query = json!({ "Name": "near", "Service": { "Service": "db" } });
     assert_eq!(agent.send("POST", "/v1/query", query.to_string()).status, 200);
-    wait_until("what is there now is not named any more", || {
+    wait_until("the fixed upstreams to leave the report", || {
         let told = health(&agent);
         !["db, ", "mail, ", "near"].iter().any(|gone| told.contains(gone)) && told.contains("the peer west")
     });

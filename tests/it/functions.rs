@@ -1,4 +1,5 @@
-//! Functions of AWS behind Envoys, in a network where a program of the test has the name of AWS.
+//! AWS Lambda functions as upstreams of Envoy. A mock server takes AWS's host name inside a network
+//! namespace.
 
 use crate::support::mesh::*;
 use crate::support::network::{in_own_network, replace_file};
@@ -19,7 +20,7 @@ const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 #[test]
 fn requests_become_signed_calls_of_functions() {
     if has_envoy() {
-        in_own_network("functions::requests_become_signed_calls_of_functions", 0, |_| call());
+        in_own_network("lambda::requests_become_signed_lambda_invocations", 0, |_| call());
     }
 }
 
@@ -27,7 +28,8 @@ fn arn(name: &str) -> String {
     format!("arn:aws:lambda:us-east-1:111111111111:function:{name}")
 }
 
-/// What AWS answers: `echo` says what it hears, the others their names in the words that Envoy understands.
+/// Mocks Lambda: `echo` returns its payload, and other functions return their name in Envoy's JSON
+/// response format.
 fn answer(asked: &Asked) -> (u16, String) {
     if asked.line.contains("function:echo/") {
         return (200, asked.body.clone());
@@ -36,7 +38,7 @@ fn answer(asked: &Asked) -> (u16, String) {
     (200, json!({ "statusCode": 201, "headers": { "x-from": name }, "body": format!("I am {name}") }).to_string())
 }
 
-/// The header `Authorization` that AWS wants to see with a call (Signature Version 4).
+/// Computes the expected `Authorization` header (AWS Signature Version 4).
 fn signature(asked: &Asked) -> String {
     let given = asked.header("authorization");
     let signed = given.split("SignedHeaders=").nth(1).and_then(|rest| rest.split(',').next()).unwrap_or_default();
@@ -55,7 +57,7 @@ fn signature(asked: &Asked) -> String {
 }
 
 fn call() {
-    let (authority, stranger) = (Authority::new("public"), Authority::new("stranger"));
+    let (authority, stranger) = (Authority::new("public"), Authority::new("untrusted"));
     let hosts = authority.folder().join("hosts");
     fs::write(&hosts, format!("127.0.0.1 localhost {HOST}\n")).expect("a file");
     replace_file("/etc/hosts", &hosts);
@@ -95,12 +97,12 @@ fn call() {
     let ask = |path: &str, body: &str| {
         request(&address, "PUT", path, &[("Content-Type", "text/plain"), ("X-Mine", "1")], body.as_bytes()).ok()
     };
-    // nobody but AWS is told of a call
-    for other in [None, Some(stranger.make("stranger", &[HOST], Life::Valid))] {
+    // Nothing is sent to a server with the wrong name or an untrusted CA.
+    for other in [None, Some(stranger.make("untrusted", &[HOST], Life::Valid))] {
         other.iter().for_each(|other| files.replace_by(other));
         for path in ["/", "/near/"] {
             while failures.try_recv().is_ok() {}
-            wait_until("a refusal of the certificate", || {
+            wait_until("the certificate to be rejected", || {
                 let status = ask(path, "hi").map(|answer| answer.status);
                 status == Some(503) && failures.try_iter().any(|error| error.starts_with("received fatal alert"))
             });

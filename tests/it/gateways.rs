@@ -1,4 +1,4 @@
-//! Gateways: ways into the mesh, out of it, and between datacenters, with traffic through them.
+//! Traffic through ingress, terminating, mesh and API gateways.
 
 use crate::support::cluster::*;
 use crate::support::mesh::*;
@@ -20,7 +20,8 @@ fn write(agent: &TestAgent, entry: Value) {
     agent.put_ok("/v1/config", entry.to_string());
 }
 
-/// What a request for a host is answered; none without an answer.
+/// Sends a GET with this `Host` header. Returns the status and body, or `None` if there is no
+/// response.
 fn ask(address: &str, host: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
@@ -29,7 +30,7 @@ fn ask(address: &str, host: &str) -> Option<(u16, String)> {
     Some((answer.status, answer.text()))
 }
 
-/// The first two bytes that somebody says who speaks TLS, under a name for which a root must vouch.
+/// Connects with TLS, verifies `host` against `root`, and returns the first two bytes received.
 fn secret_greeting(address: &str, host: &str, root: &str) -> Option<[u8; 2]> {
     let trusted = tribune::tls::pem::certificates(root.as_bytes()).expect("a root");
     let config = Clients::trusting(&trusted).get(false, Alpn::Nothing).expect("a client");
@@ -55,13 +56,13 @@ fn callers_from_outside_reach_what_an_ingress_gateway_exposes_and_nothing_else()
     wait_until("web", || ask(&port, "www.example") == Some((200, "web".into())));
     wait_until("api", || ask(&port, "api.ingress.consul:8080") == Some((200, "api".into())));
     for host in ["secret", "secret.ingress.consul", "web.ingress.consul", "127.0.0.1"] {
-        assert_eq!(ask(&port, host).expect("an answer").0, 404, "{host}");
+        assert_eq!(ask(&port, host).expect("a response").0, 404, "{host}");
     }
     wait_until("the gateway in the catalog", || {
         agent.get("/v1/health/ingress/web?passing").json().as_array().is_some_and(|rows| rows.len() == 1)
     });
     decide(&agent, "entrance", "web", "deny");
-    wait_until("it is a caller like others", || ask(&port, "www.example").is_some_and(|(status, _)| status != 200));
+    wait_until("intentions to apply to the gateway", || ask(&port, "www.example").is_some_and(|(status, _)| status != 200));
     gateway.terminate();
     assert_eq!(gateway.wait_exit(), Some(0));
     assert_eq!(agent.get("/v1/agent/service/entrance").status, 404);
@@ -88,7 +89,7 @@ fn an_agent_runs_its_gateways_and_their_certificate_is_for_hosts() {
     wait_until("no gateway", || TcpStream::connect(&address).is_err());
 }
 
-/// A program that speaks TLS with this certificate and greets with a name. Its port on 127.0.0.1.
+/// Starts a TLS server that sends `name`, and returns its port on 127.0.0.1.
 fn secret_parrot(files: &Files, name: &'static str) -> u16 {
     let (config, listener) = (files.server(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     let port = listener.local_addr().expect("an address").port();
@@ -134,11 +135,11 @@ fn services_outside_join_the_mesh_through_a_terminating_gateway() {
         let stream = reaches(&bank, "bank");
         decide(&agent, "web", "bank", "deny");
         times.push(ends(stream));
-        assert!(greeting(&bank).is_none(), "no new ones either");
+        assert!(greeting(&bank).is_none(), "new connections are denied too");
         decide(&agent, "web", "bank", "allow");
     }
-    println!("from a rule to its effect: {times:?}");
-    // what a busy machine adds is not counted
+    println!("intention propagation times: {times:?}");
+    // Use the minimum, to exclude scheduling noise on a busy machine.
     assert!(times.iter().min() < Some(&Duration::from_millis(100)), "{times:?}");
     reaches(&format!("{own}:5433"), "safe");
 }
@@ -158,7 +159,7 @@ fn the_log_names_files_of_certificates_that_are_missing() {
     wait_until("a line about the file", || {
         let log = agent.log();
         let line = log.lines().find(|line| line.contains(&missing) && line.contains("proxy=exit"));
-        line.is_some_and(|line| line.contains("name=safe") && line.contains("correct the file on this machine"))
+        line.is_some_and(|line| line.contains("name=safe") && line.contains("fix the file on this host"))
     });
 }
 
@@ -194,7 +195,7 @@ fn datacenters_reach_each_other_through_mesh_gateways() {
     wait_until("there is no gateway in dc1", || greeting(&db).is_none());
     gateway(&near);
     let stream = reaches(&db, "db");
-    // both ends are who they were: the rules of db are about web
+    // mTLS is end to end, so intentions for `db` still apply to `web`.
     decide(&near, "web", "db", "deny");
     ends(stream);
 }
@@ -240,7 +241,7 @@ fn an_api_gateway_follows_its_routes() {
         seen.extend(ask(&shop, "shop.example").filter(|(status, _)| *status == 200).map(|(_, name)| name));
         seen.len() == 2
     });
-    assert_eq!(ask(&shop, "other.example").expect("an answer").0, 404);
+    assert_eq!(ask(&shop, "other.example").expect("a response").0, 404);
     let root = text(&authority.file());
     wait_until("db with TLS", || secret_greeting(&format!("{own}:5432"), "db.example", &root) == Some(*b"db"));
 }
@@ -265,11 +266,11 @@ fn a_gateway_stands_for_those_services_that_its_token_may_write() {
     service(&agent, "web", 1).uses(&agent, "bank", 5432).uses(&agent, "safe", 5433).register(&agent);
     let [bank, safe] = [5432, 5433].map(|port| format!("{}:{port}", agent.address));
     wait_until("the proxy of web", || TcpStream::connect(&bank).is_ok());
-    assert!(greeting(&bank).is_none(), "everything is denied that no intention allows");
+    assert!(greeting(&bank).is_none(), "connections are denied by default");
     decide(&agent, "web", "bank", "allow");
     decide(&agent, "web", "safe", "allow");
     reaches(&bank, "bank");
-    assert!(greeting(&safe).is_none(), "the gateway has no certificate of it");
+    assert!(greeting(&safe).is_none(), "the gateway has no certificate for this service");
 }
 
 #[test]
@@ -308,10 +309,9 @@ fn the_files_of_the_page_are_good() {
     for name in ["web", "shop", "shop-next"] {
         write(&agent, json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }));
     }
-    let headings = ["Gateways", "Into the mesh", "Into the mesh by routes", "Out of the mesh", "Between datacenters"];
-    let files: Vec<_> = blocks(include_str!("../../docs/mesh.md"))
+    let files: Vec<_> = blocks(include_str!("../../docs/mesh-gateways.md"))
         .into_iter()
-        .filter(|block| block.language == "hcl" && headings.contains(&block.heading))
+        .filter(|block| block.language == "hcl")
         .collect();
     assert_eq!(files.len(), 8);
     let path = agent.dir.join("file.hcl");

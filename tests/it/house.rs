@@ -1,4 +1,4 @@
-//! Rules of the sources themselves: what comments point to exists, and figures are fields of the log.
+//! Lints for the source tree: references to `spec/` resolve, and log messages put values in fields.
 
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,11 +9,11 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// All files below a folder with one of these endings.
+/// Returns all files under a directory of the repository that have one of these extensions.
 pub fn files(folder: &str, endings: &[&str]) -> Vec<PathBuf> {
     let (mut found, mut folders) = (Vec::new(), vec![root().join(folder)]);
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder of the project") {
+        for entry in fs::read_dir(&folder).expect("a directory of the repository") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 folders.push(path);
@@ -25,7 +25,7 @@ pub fn files(folder: &str, endings: &[&str]) -> Vec<PathBuf> {
     found
 }
 
-/// A comment that names a fact sheet and a section of it opens one.
+/// Every `spec/x.md 1.2` reference must name an existing file and section.
 #[test]
 fn references_to_the_specification_open_sections_that_exist() {
     let heading = Regex::new(r"(?m)^#+ (\d+(?:\.\d+)*)\.? ").unwrap();
@@ -58,7 +58,8 @@ fn references_to_the_specification_open_sections_that_exist() {
     assert!(lost.is_empty(), "references to sections that do not exist:\n{}", lost.join("\n"));
 }
 
-/// `tracing::warn!(%error, "it failed")`, never `"it failed: error={error}"`: programs read fields (`log_json`).
+/// Write `tracing::warn!(%error, "it failed")`, never `"it failed: error={error}"`, so that
+/// `log_json` has structured fields.
 #[test]
 fn no_message_of_the_log_holds_a_pair() {
     let call =
@@ -77,5 +78,5 @@ fn no_message_of_the_log_holds_a_pair() {
         }
     }
     assert!(seen > 150, "only {seen} calls were found: does the pattern still fit?");
-    assert!(found.is_empty(), "figures inside messages:\n{}", found.join("\n"));
+    assert!(found.is_empty(), "key=value pairs in log messages:\n{}", found.join("\n"));
 }

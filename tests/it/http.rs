@@ -1,4 +1,5 @@
-//! The HTTP door as a whole: routing, headers, layouts, limits, blocking, streams (`spec/http-api.md` 1).
+//! The HTTP server: routing, headers, JSON formatting, CSRF protection, limits, blocking queries
+//! and streaming (`spec/http-api.md` 1).
 
 use crate::support::*;
 use flate2::read::GzDecoder;
@@ -73,12 +74,12 @@ fn a_write_to_an_unclean_path_is_sent_on_as_a_write() {
     }
 }
 
-/// A name as one segment of a path.
+/// Percent-encodes a name as one path segment.
 fn segment(name: &str) -> String {
     name.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
-/// Names that paths, logs or URLs have their own meaning for.
+/// Names with special meaning in paths, logs or URLs.
 const ODD: [&str; 12] = [
     "/",
     "//a",
@@ -104,7 +105,7 @@ fn every_key_can_be_written_read_listed_and_deleted() {
         assert_eq!(agent.put(&format!("/v1/kv/{}", segment(key)), "2").status, 400, "{key:?}");
     }
     for key in ODD {
-        // as it stands where a URL may hold it, and escaped
+        // Send the key verbatim where a URL allows it, and escaped otherwise.
         let target = if key.contains(['?', '%', ' ', '\u{e9}']) { segment(key) } else { key.to_owned() };
         agent.put_ok(&format!("/v1/kv/{target}"), "1");
     }
@@ -191,11 +192,11 @@ fn reads_carry_the_headers_of_their_kind() {
     assert!(missing.headers.contains_key("x-consul-index"));
     let leader = agent.get("/v1/status/leader");
     assert_eq!(leader.header("x-consul-index"), None);
-    // Header names go out in the case that the reference uses.
+    // Header names are sent in the same case as Consul's.
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
     stream.write_all(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("sent");
     let mut text = String::new();
-    stream.read_to_string(&mut text).expect("answered");
+    stream.read_to_string(&mut text).expect("a response");
     for name in ["\r\nX-Consul-Index: ", "\r\nX-Consul-Knownleader: ", "\r\nContent-Type: ", "\r\nVary: "] {
         assert!(text.contains(name), "{name:?} in {text}");
     }
@@ -243,7 +244,7 @@ fn a_blocking_read_waits_for_its_key_and_for_no_other() {
     let index = agent.get("/v1/kv/watched").index();
     let address = agent.http_address();
     let waiter = std::thread::spawn(move || {
-        request(&address, "GET", &format!("/v1/kv/watched?raw&wait=1m&index={index}"), &[], b"").expect("an answer")
+        request(&address, "GET", &format!("/v1/kv/watched?raw&wait=1m&index={index}"), &[], b"").expect("a response")
     });
     agent.put_ok("/v1/kv/other", "x");
     assert!(!waiter.is_finished());
@@ -269,7 +270,7 @@ fn a_service_is_watched_by_its_hash() {
     assert_eq!(first.json()["ContentHash"], hash.as_str());
     let address = agent.http_address();
     let target = format!("/v1/agent/service/web?wait=1m&hash={hash}");
-    let waiter = std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"));
+    let waiter = std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"));
     register(81);
     let second = waiter.join().expect("the waiter ends");
     assert_eq!(second.json()["Port"], 81);
@@ -314,7 +315,7 @@ fn pages_of_other_websites_change_nothing_unless_they_are_let_in() {
         ),
         ("GET", "/v1/agent/connect/ca/leaf/web", &[("Sec-Fetch-Site", "cross-site")], 403),
         ("GET", "/v1/catalog/nodes", &[("Sec-Fetch-Site", "cross-site")], 200),
-        // browsers ask before these, and get no leave
+        // Browsers send a CORS preflight for this method, which fails.
         ("PUT", "/v1/kv/a", &[("Origin", "https://evil.example")], 200),
     ];
     for (method, target, headers, status) in cases {
@@ -327,7 +328,7 @@ fn pages_of_other_websites_change_nothing_unless_they_are_let_in() {
 fn a_form_of_another_website_is_refused_in_a_real_browser() {
     let agent = dev().start();
     let Some(browser) = browser::Browser::start(&agent.address) else { return };
-    // the one field and its value make the JSON of an intention
+    // With `text/plain` encoding, the field's name and value form the JSON of an intention.
     let (name, value) = (r#"{"SourceName":"*","DestinationName":"*","Action":"deny","Description":""#, r#""}"#);
     let form = format!(
         "<form method=post enctype=text/plain action=http://{}:8500/v1/connect/intentions><input name='{name}' value='{value}'></form>",
@@ -335,7 +336,7 @@ fn a_form_of_another_website_is_refused_in_a_real_browser() {
     );
     browser.command("Page.navigate", serde_json::json!({ "url": format!("data:text/html,{form}") }));
     browser.run("document.forms[0].submit()", serde_json::json!([]));
-    browser.see(&["Refused: a page of another website (null) has sent this request."]);
+    browser.see(&["Rejected a cross-site request from another website (null)."]);
     assert_eq!(agent.get("/v1/connect/intentions").json(), serde_json::json!([]));
 }
 
@@ -358,7 +359,7 @@ fn bodies_have_limits() {
     assert!(long.text().starts_with("Request body(1002 bytes) too large, max size: 1000 bytes."));
 }
 
-/// As `nc -N` and some old libraries do.
+/// `nc -N` and some old libraries half-close the connection after sending.
 #[test]
 fn who_closes_the_sending_half_still_gets_the_answer() {
     let agent = dev().start();
@@ -373,9 +374,9 @@ fn who_closes_the_sending_half_still_gets_the_answer() {
         stream.write_all(request.as_bytes()).expect("sent");
         stream.shutdown(Shutdown::Write).expect("half closed");
         let (begun, mut answer) = (Instant::now(), String::new());
-        stream.read_to_string(&mut answer).expect("an answer");
+        stream.read_to_string(&mut answer).expect("a response");
         assert!(answer.trim_end().ends_with(end), "{request}: {} bytes", answer.len());
-        assert!(begun.elapsed() < Duration::from_secs(9), "the connection ends with the answer");
+        assert!(begun.elapsed() < Duration::from_secs(9), "the connection closes after the response");
     }
 }
 
@@ -391,22 +392,22 @@ fn a_client_has_a_limited_number_of_connections() {
         (stream, answer.map(|answer| answer.status).unwrap_or(0))
     };
     // Connections of the harness may still be closing: wait until three are free.
-    let kept = wait_for("three free places", || {
+    let kept = wait_for("three free connection slots", || {
         let connections: Vec<_> = (0..3).map(|_| open()).collect();
         connections.iter().all(|(_, status)| *status == 200).then_some(connections)
     });
-    assert_eq!(open().1, 429, "the fourth connection is refused");
+    assert_eq!(open().1, 429, "the fourth connection is rejected");
     drop(kept);
-    wait_until("a place to be free again", || open().1 == 200);
+    wait_until("a slot to be free again", || open().1 == 200);
 }
 
 #[test]
 fn unix_sockets_serve_the_same_api() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("http.sock");
     let hcl = format!("-hcl=addresses {{ http = \"unix://{}\" }} unix_sockets {{ mode = \"0600\" }}", path.display());
     let mut agent = dev().arg(hcl).no_wait().start();
-    let answer = wait_for("the socket to answer", || {
+    let answer = wait_for("the socket to respond", || {
         assert!(agent.child.try_wait().expect("a process").is_none(), "the agent ended:\n{}", agent.log());
         let mut stream = UnixStream::connect(&path).ok()?;
         stream
@@ -425,13 +426,13 @@ fn unix_sockets_serve_the_same_api() {
 fn cleartext_http2_is_understood() {
     let agent = dev().start();
     agent.put_ok("/v1/kv/a", "over two");
-    // The client wants one even where it speaks no TLS; a provider that is installed already is as good.
+    // reqwest needs a crypto provider even without TLS. One may already be installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let text = runtime.block_on(async {
         let client = reqwest::Client::builder().http2_prior_knowledge().build().expect("a client");
         let answer =
-            client.get(format!("http://{}/v1/kv/a?raw", agent.http_address())).send().await.expect("an answer");
+            client.get(format!("http://{}/v1/kv/a?raw", agent.http_address())).send().await.expect("a response");
         assert_eq!(answer.version(), reqwest::Version::HTTP_2);
         answer.text().await.expect("a body")
     });
@@ -466,7 +467,7 @@ fn a_chunked_upload_is_put_together() {
     for piece in ["3\r\none\r\n", "4\r\n two\r\n", "6\r\n three\r\n", "0\r\n\r\n"] {
         stream.write_all(piece.as_bytes()).expect("sent");
     }
-    let answer = read_response(&mut BufReader::new(stream), false).expect("an answer");
+    let answer = read_response(&mut BufReader::new(stream), false).expect("a response");
     assert_eq!((answer.status, answer.text().trim()), (200, "true"));
     assert_eq!(agent.get("/v1/kv/chunks?raw").text(), "one two three");
 }
@@ -481,7 +482,7 @@ fn the_log_can_be_watched() {
     let mut seen = String::new();
     let mut buffer = [0; 4096];
     while !seen.contains("\r\n\r\n") {
-        let read = stream.read(&mut buffer).expect("headers come at once");
+        let read = stream.read(&mut buffer).expect("headers are sent immediately");
         seen.push_str(&String::from_utf8_lossy(&buffer[..read]));
     }
     agent.put_ok("/v1/kv/logged", "x");

@@ -1,5 +1,6 @@
-//! Secrets stay out of logs, monitors, documents, recordings and the `Debug` form of every value. Besides these cases the log of
-//! every agent of every test is searched when it ends (`support::secrets`). And what a log tells is there for programs too.
+//! Secrets must not appear in logs, monitor streams, API responses, debug archives or `Debug`
+//! output. In addition, `support::secrets` searches the log of every test agent. Also checks that
+//! log values are structured fields.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -18,7 +19,7 @@ const TOKENS: [&str; 8] = [
     "c0ffee00-0008-4000-8000-0123456789ab",
 ];
 
-/// An agent that has secrets, in files and arguments.
+/// Starts an agent with secrets in its files and arguments.
 fn agent_with_secrets() -> TestAgent {
     let [agent, default, recovery, replication, service, initial, check, registration] = TOKENS;
     let config = format!(
@@ -31,7 +32,7 @@ fn agent_with_secrets() -> TestAgent {
     server().arg(format!("-encrypt={KEY}")).file("secrets.hcl", &config).arg("-log-level=trace").start()
 }
 
-/// Asks for much with tokens in every place where one can stand; what follows must not show them.
+/// Sends many requests with a token in every position that accepts one.
 fn ask_with_tokens(agent: &TestAgent) {
     let token = "c0ffee00-0009-4000-8000-0123456789ab";
     secrets::note(token);
@@ -82,7 +83,7 @@ fn no_log_shows_a_secret() {
     assert!(agent.log().contains("/v1/kv/a?"), "requests are logged");
     assert_eq!(secrets::found_in(&agent.log()), [], "the log");
     let own = agent.get("/v1/agent/self").text();
-    assert_eq!(secrets::found_in(&own), [], "the agent's document");
+    assert_eq!(secrets::found_in(&own), [], "/v1/agent/self");
     for target in
         ["/v1/agent/services", "/v1/agent/checks", "/v1/agent/members", "/v1/agent/metrics", "/v1/catalog/services"]
     {
@@ -97,7 +98,7 @@ fn no_log_shows_a_secret() {
 #[test]
 fn no_recording_shows_a_secret() {
     let agent = agent_with_secrets();
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let output = dir.path().join("recording");
     let (text, args) = (output.to_string_lossy().into_owned(), ["-duration=10s", "-interval=5s", "-archive=false"]);
     let recorder = {
@@ -117,7 +118,7 @@ fn no_recording_shows_a_secret() {
     let mut folders = vec![output];
     let mut files = 0;
     while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
+        for entry in std::fs::read_dir(folder).expect("a directory").flatten() {
             let path = entry.path();
             if path.is_dir() {
                 folders.push(path);
@@ -131,7 +132,7 @@ fn no_recording_shows_a_secret() {
     assert!(files >= 4, "{files} files");
 }
 
-/// The `Debug` forms of values that hold [`KEY`] as a secret. Each shows something else of the value, so that it is one.
+/// Returns the `Debug` output of values that hold [`KEY`] as a secret, by type name.
 fn debug_forms() -> Vec<(&'static str, String)> {
     use serde_json::json;
     use tribune::acl::Tokens;
@@ -300,11 +301,11 @@ fn debug_forms() -> Vec<(&'static str, String)> {
 fn no_debug_form_shows_a_secret() {
     for (name, shown) in debug_forms() {
         assert!(!shown.contains(KEY), "{name}: {shown}");
-        assert!(name.starts_with("Key") || shown.contains("<hidden>"), "{name} does not say that it hides: {shown}");
+        assert!(name.starts_with("Key") || shown.contains("<hidden>"), "{name} has no redaction marker: {shown}");
     }
 }
 
-/// What changes from line to line is a field of its own, in JSON too; a message says always the same.
+/// Variable values are fields, also in JSON logs, and the message is constant.
 #[test]
 fn figures_are_fields_of_the_log_and_not_part_of_its_messages() {
     let json = |member: AgentBuilder| member.hcl("log_json = true").arg("-log-level=trace");

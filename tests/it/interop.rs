@@ -1,5 +1,6 @@
-//! Members of other houses: real Consul client agents and datacenters beside our servers, our client agent beside real
-//! servers, real Serf agents in our pools. Run when `CONSUL_BIN` and `SERF_BIN` name the binaries (Debian has both).
+//! Interoperability: Consul client agents and datacenters with Tribune servers, Tribune client
+//! agents with Consul servers, and Serf agents in Tribune's pools. Requires `CONSUL_BIN` and
+//! `SERF_BIN` (Debian packages both).
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
 
-/// The real Consul, or a printed reason.
+/// Returns the path of Consul, or prints a skip message.
 fn consul() -> Option<String> {
     let binary = reference_binary();
     if binary.is_none() {
@@ -16,7 +17,7 @@ fn consul() -> Option<String> {
     binary
 }
 
-/// All that a client agent does in its life, beside servers of another make.
+/// Exercises the whole lifecycle of a client agent against servers of the other implementation.
 fn live(cluster: &Cluster, mut client: TestAgent) {
     wait_until("the client in the catalog", || client.health_of_node("c1") == "passing");
     cluster.wait_alive(cluster.servers.len() + 1);
@@ -38,11 +39,11 @@ fn register_and_discover(cluster: &Cluster, client: &TestAgent) {
     let waiter = {
         let address = client.http_address();
         let mut index = client.get("/v1/health/service/web").index();
-        // changes of other services may wake it before
+        // Changes to other services may wake the query first.
         std::thread::spawn(move || {
             wait_for("a waiting query with the service", || {
                 let target = format!("/v1/health/service/web?wait=10s&index={index}");
-                let answer = request(&address, "GET", &target, &[], b"").expect("an answer");
+                let answer = request(&address, "GET", &target, &[], b"").expect("a response");
                 index = answer.index();
                 answer.json().as_array().is_some_and(|rows| !rows.is_empty()).then_some(answer)
             })
@@ -68,7 +69,7 @@ fn register_and_discover(cluster: &Cluster, client: &TestAgent) {
     assert_eq!(client.get("/v1/catalog/service/consul").json().as_array().map(Vec::len), Some(cluster.servers.len()));
 }
 
-/// Answers as both versions have them: what only one knows is left out.
+/// Removes the fields that only one of the two versions has.
 fn without_versions(value: Value) -> Value {
     const NEWER: &[&str] =
         &["PeerName", "Interval", "Timeout", "ExposedPort", "Definition", "ServiceSocketPath", "Mode"];
@@ -164,7 +165,8 @@ fn ask_everything(cluster: &Cluster, client: &TestAgent) {
     assert_eq!(client.get("/v1/health/checks/web").json()[0]["Status"], "passing");
     assert_eq!(client.get("/v1/health/node/c1").json().as_array().map(Vec::len), Some(2));
     assert_eq!(client.get("/v1/internal/ui/nodes").status, 200);
-    // only our agents have it, and with servers of another make it lacks those alone
+    // Only Tribune agents have this endpoint. With Consul servers, only its `Servers` field is
+    // missing.
     let overview = client.get("/v1/internal/ui/overview");
     assert!(overview.status == 404 || overview.json()["Servers"].is_null(), "{}", overview.text());
     assert_eq!(client.get("/v1/operator/raft/configuration").json()["Servers"].as_array().map(Vec::len), Some(3));
@@ -274,7 +276,7 @@ fn datacenters_of_both_makes_reach_each_other() {
         let index = from.get(&format!("/v1/kv/key?dc={name}")).index();
         let waiter = {
             let (address, target) = (from.http_address(), format!("/v1/kv/key?raw&wait=30s&dc={name}&index={index}"));
-            std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("an answer"))
+            std::thread::spawn(move || request(&address, "GET", &target, &[], b"").expect("a response"))
         };
         to.put_ok("/v1/kv/key", "woken");
         assert_eq!(waiter.join().expect("the waiter ends").text(), "woken");
@@ -292,7 +294,7 @@ fn datacenters_of_both_makes_reach_each_other() {
     }
 }
 
-/// A real Serf agent; ended when dropped.
+/// A real Serf agent, killed on drop.
 struct Serf {
     binary: String,
     child: Child,
@@ -302,7 +304,7 @@ struct Serf {
 
 impl Serf {
     fn start(binary: &str, name: &str, key: &str) -> Serf {
-        let (address, dir) = (own_address(), tempfile::tempdir().expect("a temporary folder"));
+        let (address, dir) = (own_address(), tempfile::tempdir().expect("a temporary directory"));
         let events = dir.path().join("events");
         let child = Command::new(binary)
             .args(["agent", "-profile=local", &format!("-node={name}"), "-tag", "role=visitor"])
@@ -320,7 +322,7 @@ impl Serf {
         serf
     }
 
-    /// Standard output of a command that asks this agent.
+    /// Runs a `serf` command against this agent and returns its stdout.
     fn run(&self, args: &[&str]) -> String {
         let address = format!("-rpc-addr={}:7373", self.address);
         let (command, rest) = args.split_first().expect("a command");
@@ -393,7 +395,7 @@ fn a_real_serf_agent_is_a_member_of_our_pool() {
     client.cli_ok(&["leave"]);
     wait_until("c1 left", || serf.sees("c1", "left"));
     serf.run(&["leave"]);
-    serf.child.wait().expect("it ends");
+    serf.child.wait().expect("completion");
     server.wait_member("visitor", "left");
     assert!(!server.lists_node("visitor"));
 }

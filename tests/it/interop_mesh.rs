@@ -1,5 +1,5 @@
-//! The mesh between agents of both makes: real Consul client agents with our servers and the other way round, and snapshots that
-//! go from one to the other. Runs when `CONSUL_BIN` names a Consul.
+//! Service mesh interoperability: Consul clients with Tribune servers and vice versa, and snapshots
+//! moved between the two. Requires `CONSUL_BIN`.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 const MESH: &str = "connect { enabled = true }";
 
 fn wait_authority(agent: &TestAgent) -> String {
-    wait_for("the authority", || {
+    wait_for("the CA", || {
         let id = agent.ask_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().unwrap_or_default().to_owned();
         (!id.is_empty()).then_some(id)
     })
@@ -18,7 +18,7 @@ fn write(agent: &TestAgent, entry: Value) {
     assert_eq!(agent.put_ok("/v1/config", entry.to_string()).text().trim(), "true");
 }
 
-/// Entries and intentions that all versions have.
+/// Writes config entries and intentions that all versions support.
 fn fill(agent: &TestAgent) {
     write(
         agent,
@@ -52,7 +52,7 @@ fn assert_filled(agent: &TestAgent) {
     assert_eq!([told(0), told(1)], [(json!("api"), json!("allow")), (json!("*"), json!("deny"))]);
 }
 
-/// All that a client agent asks its servers about the mesh.
+/// Exercises the mesh RPCs that a client agent sends to its servers.
 fn use_mesh(cluster: &Cluster, client: &TestAgent) {
     let server = &cluster.servers[0];
     let root = wait_authority(server);
@@ -121,7 +121,8 @@ fn snapshots_carry_entries_and_intentions_to_the_other_make() {
     });
     assert_filled(ours);
 
-    // virtual addresses, which services of the mesh have here, are unknown to old versions
+    // Start afresh, because old Consul versions do not know the virtual IPs that mesh services now
+    // have.
     let fresh = cluster_with(1, |builder| builder.hcl(MESH));
     let fresh = &fresh.servers[0];
     wait_authority(fresh);

@@ -1,4 +1,5 @@
-//! Our gossip pool and real `serf` agents in one pool (`spec/gossip.md` 8). `SERF_BIN=/usr/bin/serf cargo test` runs them.
+//! Tribune's gossip pool together with real `serf` agents (`spec/gossip.md` 8). Run with
+//! `SERF_BIN=/usr/bin/serf cargo test`.
 
 use crate::support::{PATIENCE, own_address};
 use bytes::Bytes;
@@ -36,7 +37,7 @@ struct Serf {
 impl Serf {
     fn start(binary: &str, name: &str, arguments: &[&str]) -> Serf {
         let (ip, directory) = (own_address(), tempfile::tempdir().unwrap());
-        let told = directory.path().join("told");
+        let told = directory.path().join("events");
         let log = std::fs::File::create(directory.path().join("log")).unwrap();
         let process = Command::new(binary)
             .args(["agent", "-profile=local", "-log-level=debug", &format!("-node={name}")])
@@ -56,7 +57,7 @@ impl Serf {
         format!("{}:7946", self.ip)
     }
 
-    /// Runs a command of the agent; the text is what it printed, the error too.
+    /// Runs a `serf` command against this agent. Both variants contain stdout and stderr.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let rpc = format!("-rpc-addr={}:7373", self.ip);
         let output = Command::new(&self.binary).arg(arguments[0]).arg(rpc).args(&arguments[1..]).output().unwrap();
@@ -65,7 +66,7 @@ impl Serf {
     }
 
     async fn ready(&self) {
-        until("the serf agent answers", || self.run(&["info"]).is_ok()).await;
+        until("the serf agent responds", || self.run(&["info"]).is_ok()).await;
     }
 
     fn member(&self, name: &str) -> Option<Value> {
@@ -80,9 +81,9 @@ impl Serf {
         .await;
     }
 
-    /// What its handler of user events was told.
+    /// Returns the user events that the agent's handler has received.
     fn told(&self) -> String {
-        std::fs::read_to_string(self.directory.path().join("told")).unwrap_or_default()
+        std::fs::read_to_string(self.directory.path().join("events")).unwrap_or_default()
     }
 
     fn log(&self) -> String {
@@ -92,7 +93,7 @@ impl Serf {
 
 impl Drop for Serf {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
         if std::thread::panicking() {
@@ -107,7 +108,7 @@ async fn until(what: &str, mut done: impl FnMut() -> bool) {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    assert!(timeout(PATIENCE, wait).await.is_ok(), "gave up waiting: {what}");
+    assert!(timeout(PATIENCE, wait).await.is_ok(), "timed out waiting: {what}");
 }
 
 async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
@@ -164,14 +165,14 @@ async fn serf_agents_and_our_pool_are_members_of_each_other() {
     assert_eq!((&*tags["role"], &*tags["rack"]), ("theirs", "7"));
     assert_eq!(pool.member("one").unwrap().protocol, [1, 5, 2, 2, 5, 5]);
 
-    // News of tags, both ways.
+    // Tag updates propagate in both directions.
     one.run(&["tags", "-set", "rack=8"]).unwrap();
     until("the new tag arrives here", || pool.member("one").unwrap().tag("rack") == "8").await;
     pool.set_tags(Tags::from([("role".to_owned(), "changed".to_owned())])).await.unwrap();
     until("our new tag arrives there", || two.member("ours").is_some_and(|ours| ours["tags"]["role"] == "changed"))
         .await;
 
-    // Coordinates of both kinds fit together.
+    // Coordinates are compatible in both directions.
     until("probes bring coordinates", || pool.coordinate_of("one").is_some()).await;
     until("serf has ours", || one.run(&["rtt", "ours"]).is_ok()).await;
     // Serf's own reachability test: every member confirms a query.
@@ -181,7 +182,7 @@ async fn serf_agents_and_our_pool_are_members_of_each_other() {
         "{reached}"
     );
 
-    // One dies, one leaves, one is thrown out.
+    // Failure, force-leave and graceful leave.
     two.process.kill().unwrap();
     two.process.wait().unwrap();
     until_status(&pool, "two", MemberStatus::Failed).await;
@@ -198,7 +199,7 @@ async fn serf_agents_and_our_pool_are_members_of_each_other() {
     assert_eq!(
         again.member("ours").map(|member| member.status),
         None,
-        "left members do not come in an exchange of nodes"
+        "left members are not added by a push/pull"
     );
     again.shutdown().await;
     one.until_status("again", "failed").await;
@@ -230,11 +231,11 @@ async fn events_and_queries_flow_both_ways() {
     pool.user_event("restart", Bytes::from_static(b"now"), false).await.unwrap();
     assert_eq!(next_user_event(&mut events).await.0, "restart");
     for serf in [&one, &two] {
-        until("both events are told", || serf.told().contains("deploy v1") && serf.told().contains("restart now"))
+        until("both events are handled", || serf.told().contains("deploy v1") && serf.told().contains("restart now"))
             .await;
     }
 
-    // We ask them.
+    // Queries from Tribune to Serf.
     let request = QueryRequest {
         name: "load".into(),
         payload: Bytes::from_static(b"now"),
@@ -251,7 +252,7 @@ async fn events_and_queries_flow_both_ways() {
         let mut responses = pool.query(request).await.unwrap();
         let mut seen = Vec::new();
         while seen.len() < wanted.len() {
-            seen.push(match responses.next().await.expect("an answer before the deadline") {
+            seen.push(match responses.next().await.expect("a reply before the deadline") {
                 QueryReply::Ack { from } => format!("ack {from}"),
                 QueryReply::Response { from, payload } => {
                     format!("{from}: {}", String::from_utf8_lossy(&payload).trim())
@@ -262,7 +263,7 @@ async fn events_and_queries_flow_both_ways() {
         assert_eq!(seen, wanted);
     }
 
-    // They ask us.
+    // A query from Serf to Tribune.
     let answering = tokio::spawn(async move {
         while let Some(event) = events.recv().await {
             if let Event::Query(query) = event
@@ -296,9 +297,9 @@ async fn encryption_and_rotation_of_keys_cross_over() {
     let one = Serf::start(&binary, "one", &[&format!("-keyring-file={}", theirs.display())]);
     one.ready().await;
 
-    // Without the key, or with another, nobody gets in.
+    // Joins without the key, or with a different one, fail.
     for keys in [vec![], vec![decode_key(KEYS[1]).unwrap()]] {
-        let stranger = Pool::start(PoolConfig { keys, ..config("stranger") }).await.unwrap();
+        let stranger = Pool::start(PoolConfig { keys, ..config("outsider") }).await.unwrap();
         assert!(stranger.join(&[one.gossip()]).await.is_err());
         stranger.shutdown().await;
     }
@@ -308,7 +309,7 @@ async fn encryption_and_rotation_of_keys_cross_over() {
     let pool = Pool::start(with_key).await.unwrap();
     assert_eq!(pool.join(&[one.gossip()]).await, Ok(1));
     one.until_status("ours", "alive").await;
-    assert!(one.member("stranger").is_none());
+    assert!(one.member("outsider").is_none());
 
     // They install and use a key, we remove the old one.
     let run = |arguments: &[&str]| tokio::task::block_in_place(|| one.run(arguments));
@@ -332,7 +333,7 @@ async fn encryption_and_rotation_of_keys_cross_over() {
     let refused = run(&["keys", &format!("-remove={}", KEYS[0])]).unwrap_err();
     assert!(refused.contains("2/2"), "{refused}");
 
-    // The pool still hears itself with the last key.
+    // Events still flow with the remaining key.
     one.run(&["event", "-coalesce=false", "after"]).unwrap();
     let mut events = pool.subscribe();
     pool.user_event("before", Bytes::new(), false).await.unwrap();

@@ -1,4 +1,4 @@
-//! The store: every flag of reads and writes, and transactions, over HTTP and the command line.
+//! The KV store: read and write options and transactions, over HTTP and the CLI.
 
 use crate::support::*;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ fn keys(agent: &TestAgent, query: &str) -> Value {
     agent.get(&format!("/v1/kv/{query}")).json()
 }
 
-/// Runs a transaction; returns status and answer.
+/// Runs a transaction and returns the status and body.
 fn txn(agent: &TestAgent, ops: Value) -> (u16, Value) {
     let answer = agent.put("/v1/txn", ops.to_string());
     (answer.status, answer.json())
@@ -34,7 +34,7 @@ fn writes_obey_flags_and_indexes() {
         assert_eq!((answer.status, answer.text().trim()), (200, expected), "{method} {target}");
     }
     let entry = agent.get("/v1/kv/a").json()[0].clone();
-    assert_eq!(entry["CreateIndex"], index, "an update keeps the place of creation");
+    assert_eq!(entry["CreateIndex"], index, "an update keeps the create index");
     let now = entry["ModifyIndex"].as_u64().expect("an index");
     assert!(now > index);
     agent.put_ok("/v1/kv/a", "two");
@@ -205,7 +205,7 @@ fn an_import_that_stops_says_what_is_there() {
     assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), "Imported: a\n"));
     let errors = stderr(&output);
     assert!(errors.starts_with("Error! Failed writing data for key b: Unexpected response code: 413"), "{errors}");
-    assert!(errors.ends_with("\n1 of 3 keys were written, this one and those behind it were not\n"), "{errors}");
+    assert!(errors.ends_with("\n1 of 3 keys were written; this key and the remaining ones were not\n"), "{errors}");
     let broken = import(json!([entry("d", "eA=="), entry("e", "!")]));
     assert_eq!((broken.status.code(), stdout(&broken).as_str()), (Some(1), ""), "nothing of it is written");
     assert_eq!(keys(&agent, "?keys"), json!(["a"]));

@@ -1,4 +1,4 @@
-//! The limits of an agent (`docs/limits.md`): each is reached here by a real client, and counted.
+//! Agent limits (`docs/limits.md`): a real client exceeds each limit, and the agent must count it.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -6,38 +6,38 @@ use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Counts are read from the Prometheus text, which is not cut into intervals.
+/// Counters are read in Prometheus format, which is cumulative and not split into intervals.
 const COUNTED: &str = "telemetry { prometheus_retention_time = \"10m\" disable_hostname = true }";
 
-/// How often a limit was reached.
+/// Returns how often a limit was exceeded.
 pub fn exceeded(agent: &TestAgent, limit: &str) -> u64 {
     counted(agent, &format!("consul_limits_exceeded{{limit=\"{limit}\"}} "))
 }
 
-/// The value of a series, given with the blank behind it.
+/// Returns the value of a Prometheus series. `series` must include the trailing space.
 pub fn counted(agent: &TestAgent, series: &str) -> u64 {
     let text = agent.get("/v1/agent/metrics?format=prometheus").text();
     let value = text.lines().find_map(|line| line.strip_prefix(series));
     value.map_or(0, |value| value.parse::<f64>().expect("a number") as u64)
 }
 
-/// A development agent whose limits are counted.
+/// Returns a builder for a dev agent with Prometheus metrics.
 pub fn counting() -> AgentBuilder {
     dev().file("counted.hcl", COUNTED)
 }
 
-/// A connection to the HTTP API.
+/// Connects to the HTTP API.
 fn connect(agent: &TestAgent) -> TcpStream {
     let stream = TcpStream::connect(agent.http_address()).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     stream
 }
 
-/// Sends bytes and reads one answer.
+/// Sends raw bytes and reads one response.
 fn talk(agent: &TestAgent, bytes: &[u8]) -> Response {
     let mut stream = connect(agent);
     stream.write_all(bytes).expect("sent");
-    read_response(&mut BufReader::new(stream), false).expect("an answer")
+    read_response(&mut BufReader::new(stream), false).expect("a response")
 }
 
 const AGAINST_ANOTHER: &str = "rate limit exceeded, try again later or against a different server";
@@ -47,12 +47,12 @@ const BY_THE_LEADER: &str =
 #[test]
 fn a_server_refuses_requests_beyond_its_rates() {
     let agent = counting().start();
-    // not from the start: the agent would not be in its own catalog
+    // Applied by reload, because at startup the limit would keep the agent from registering itself.
     let limits = "limits { request_limits { mode = \"enforcing\" read_rate = 5 write_rate = 0 } }";
     agent.write_config("limits.hcl", limits);
     agent.cli_ok(&["reload"]);
     let write = agent.put("/v1/kv/a", "x");
-    assert_eq!((write.status, write.text().as_str()), (503, BY_THE_LEADER), "the leader is the only one who writes");
+    assert_eq!((write.status, write.text().as_str()), (503, BY_THE_LEADER), "writes cannot be retried on another server");
     let refused = wait_for("a read beyond the rate", || {
         let answer = agent.get("/v1/kv/a");
         (answer.status != 404).then_some(answer)
@@ -139,7 +139,7 @@ fn a_follower_asks_its_leader_again_until_the_leader_takes_the_write() {
     let refused = follower.put("/v1/kv/a", "x");
     assert_eq!((refused.status, refused.text().contains(BY_THE_LEADER)), (503, true), "{}", refused.text());
     let address = follower.http_address();
-    let writer = std::thread::spawn(move || request(&address, "PUT", "/v1/kv/b", &[], b"x").expect("an answer").status);
+    let writer = std::thread::spawn(move || request(&address, "PUT", "/v1/kv/b", &[], b"x").expect("a response").status);
     leader.write_config("limits.hcl", "");
     leader.cli_ok(&["reload"]);
     writer.join().expect("the writer ends");
@@ -159,11 +159,11 @@ fn an_address_has_a_limited_number_of_connections_to_the_server_port() {
     let is_open = |stream: &mut TcpStream| !matches!(stream.read(&mut [0]), Ok(0));
     let mut kept: Vec<TcpStream> = (0..3).map(|_| open()).collect();
     assert!(kept.iter_mut().all(is_open));
-    assert!(!is_open(&mut open()), "the fourth is closed at once");
+    assert!(!is_open(&mut open()), "the fourth is closed immediately");
     assert!(exceeded(&agent, "limits.rpc_max_conns_per_client") >= 1);
     agent.write_config("limits.hcl", "limits { rpc_max_conns_per_client = 4 }");
     agent.cli_ok(&["reload"]);
-    assert!(is_open(&mut open()), "a reload gives another place");
+    assert!(is_open(&mut open()), "a reload raises the limit");
     assert!(kept.iter_mut().all(is_open));
 }
 
@@ -172,7 +172,7 @@ fn a_connection_to_the_server_port_must_say_what_it_wants() {
     let agent = counting().file("limits.hcl", "limits { rpc_handshake_timeout = \"300ms\" }").start();
     let mut stream = TcpStream::connect((agent.address.as_str(), 8300)).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    assert_eq!(stream.read(&mut [0]).expect("an end"), 0);
+    assert_eq!(stream.read(&mut [0]).expect("EOF"), 0);
     assert!(exceeded(&agent, "limits.rpc_handshake_timeout") >= 1);
 }
 
@@ -188,7 +188,7 @@ fn a_tls_handshake_has_its_time() {
     let agent = counting().file("limits.hcl", &config).start();
     let mut stream = TcpStream::connect((agent.address.as_str(), 8501)).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    assert_eq!(stream.read(&mut [0]).expect("an end"), 0);
+    assert_eq!(stream.read(&mut [0]).expect("EOF"), 0);
     wait_until("the count", || exceeded(&agent, "limits.https_handshake_timeout") >= 1);
 }
 
@@ -241,10 +241,10 @@ fn a_client_has_a_limited_number_of_waiting_requests() {
     agent.put_ok("/v1/kv/a", "x");
     let index = agent.get("/v1/kv/a").index();
     let url = format!("http://{}/v1/kv/a?wait=60s&index={index}", agent.http_address());
-    // The client wants one even where it speaks no TLS; a provider that is installed already is as good.
+    // reqwest needs a crypto provider even without TLS. One may already be installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    // 64 of them wait on one connection, and the client may not have more
+    // All requests share one HTTP/2 connection. 64 may block, and the rest are rejected.
     let refused = runtime.block_on(async {
         let client = reqwest::Client::builder().http2_prior_knowledge().build().expect("a client");
         let mut waiting = tokio::task::JoinSet::new();
@@ -254,15 +254,15 @@ fn a_client_has_a_limited_number_of_waiting_requests() {
         }
         let mut refused = 0;
         while refused < 36 {
-            let answer = waiting.join_next().await.expect("more answers").expect("a task");
-            assert_eq!(answer.expect("an answer"), 429);
+            let answer = waiting.join_next().await.expect("more responses").expect("a task");
+            assert_eq!(answer.expect("a response"), 429);
             refused += 1;
         }
         refused
     });
     assert_eq!(refused, 36);
     drop(runtime);
-    wait_until("places again", || {
+    wait_until("request slots to be free", || {
         request(&agent.http_address(), "GET", "/v1/status/leader", &[], b"").is_ok_and(|answer| answer.status == 200)
     });
     assert!(exceeded(&agent, "http.requests_per_client") >= 36);
@@ -271,7 +271,7 @@ fn a_client_has_a_limited_number_of_waiting_requests() {
 #[test]
 fn connections_over_the_limit_are_told_so_and_counted() {
     let agent = counting().file("limits.hcl", "limits { http_max_conns_per_client = 2 }").start();
-    let text = wait_for("a refusal", || {
+    let text = wait_for("a 429 response", || {
         let kept: Vec<TcpStream> = (0..2).map(|_| connect(&agent)).collect();
         let mut surplus = connect(&agent);
         let mut text = String::new();
@@ -284,14 +284,14 @@ fn connections_over_the_limit_are_told_so_and_counted() {
     assert!(text.contains("Connection: close\r\n"), "{text}");
     let body = "Your IP is issuing too many concurrent connections, please rate limit your calls\n";
     assert!(text.ends_with(body), "{text}");
-    // those of before may still be closing
+    // Earlier connections may still be closing.
     let taken = || {
         let mut stream = connect(&agent);
         stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").ok()?;
         let answer = read_response(&mut BufReader::new(stream.try_clone().ok()?), false).ok()?;
         (answer.status == 200).then_some(stream)
     };
-    let kept = wait_for("two free places", || Some([taken()?, taken()?]));
+    let kept = wait_for("two free connection slots", || Some([taken()?, taken()?]));
     for command in [&["members"][..], &["kv", "get", "x"], &["info"], &["leave"], &["catalog", "nodes"]] {
         let told = stderr(&agent.cli(command));
         assert!(told.contains("429 (Your IP is issuing too many concurrent connections"), "{command:?}: {told}");
@@ -303,7 +303,7 @@ fn connections_over_the_limit_are_told_so_and_counted() {
         .map(|_| connect(&agent))
         .map(|mut stream| {
             stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
-            read_response(&mut BufReader::new(stream), false).expect("an answer").status
+            read_response(&mut BufReader::new(stream), false).expect("a response").status
         })
         .collect();
     assert_eq!(many, [200; 10]);
@@ -347,7 +347,7 @@ fn scripts_and_remote_commands_are_off_until_they_are_wanted() {
     let start = Instant::now();
     let output = agent.cli(&["exec", "-wait=200ms", "-wait-repl=100ms", "echo", "hello"]);
     let all = stdout(&output) + &stderr(&output);
-    assert!(!all.contains("hello"), "nobody runs it: {all}");
+    assert!(!all.contains("hello"), "no agent runs the command: {all}");
     assert!(start.elapsed() < PATIENCE);
 }
 
@@ -383,7 +383,7 @@ fn what_cannot_be_stored_is_refused_before_the_log_and_by_every_agent() {
     let client = cluster.client("c1").start();
     wait_until("the client agent", || client.try_put("/v1/kv/a", "x").is_ok_and(|answer| answer.status == 200));
     let follower = &cluster.servers[cluster.follower()];
-    // short in JSON, long with all their fields
+    // These are short as JSON, but long once encoded with all their fields.
     let upstream = |n: usize| format!("{{\"DestinationName\":\"{n:0475}\",\"LocalBindPort\":{n}}}");
     let upstreams = (1..4000).map(upstream).collect::<Vec<_>>().join(",");
     let proxy = format!("{{\"DestinationServiceName\":\"w\",\"Upstreams\":[{upstreams}]}}");
@@ -401,9 +401,9 @@ fn what_cannot_be_stored_is_refused_before_the_log_and_by_every_agent() {
     }
 }
 
-/// All source files.
+/// Appends the contents of all Rust files under a directory to `into`.
 fn sources(folder: &std::path::Path, into: &mut String) {
-    for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
+    for entry in std::fs::read_dir(folder).expect("a directory").flatten() {
         let path = entry.path();
         if path.is_dir() {
             sources(&path, into);
@@ -421,9 +421,9 @@ fn the_page_of_limits_names_counters_and_tests_that_exist() {
     sources(&root.join("src"), &mut code);
     sources(&root.join("tests/it"), &mut code);
     let mut rows = 0;
-    for row in page.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| limit |")) {
+    for row in page.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| Limit |")) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let [_, _, _, counter, tests] = cells[..] else { panic!("five cells are wanted: {row}") };
+        let [_, _, _, counter, tests] = cells[..] else { panic!("expected five cells: {row}") };
         let ticked = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
         for counter in ticked(counter) {
             assert!(code.contains(&format!("\"{counter}\"")), "no counter {counter}");

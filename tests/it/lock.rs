@@ -1,4 +1,4 @@
-//! `lock`: a child under a mutex or a semaphore, and what happens when either ends.
+//! `lock`: running a child process under a mutex or semaphore, and cleanup when either one ends.
 
 use crate::support::*;
 use nix::sys::signal::{Signal, kill};
@@ -15,7 +15,7 @@ struct Locking {
 
 impl Locking {
     fn start(agent: &TestAgent, args: &[&str]) -> Locking {
-        // the tests themselves may run under nohup
+        // Reset SIGHUP, because the tests themselves may run under `nohup`.
         let mut child = Command::new("env")
             .args(["--default-signal=HUP", BINARY, "lock"])
             .args(args)
@@ -24,35 +24,35 @@ impl Locking {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("it starts");
+            .expect("the command starts");
         let output = BufReader::new(child.stdout.take().expect("piped"));
         Locking { child, output }
     }
 
-    /// Reads up to a line, which must come.
+    /// Reads output up to the `expected` line, and panics if it never appears.
     #[track_caller]
     fn wait_line(&mut self, wanted: &str) {
         let mut line = String::new();
         loop {
             line.clear();
             let read = self.output.read_line(&mut line).expect("a pipe");
-            assert!(read > 0, "{wanted:?} did not come");
+            assert!(read > 0, "{wanted:?} was not printed");
             if line.trim_end() == wanted {
                 return;
             }
         }
     }
 
-    /// The rest of both outputs and the exit code.
+    /// Waits for exit and returns the remaining stdout, stderr and the exit code.
     fn finish(mut self) -> (String, String, Option<i32>) {
         let (mut out, mut err) = (String::new(), String::new());
-        self.output.read_to_string(&mut out).expect("text");
-        self.child.stderr.take().expect("piped").read_to_string(&mut err).expect("text");
-        (out, err, self.child.wait().expect("it ends").code())
+        self.output.read_to_string(&mut out).expect("a string");
+        self.child.stderr.take().expect("piped").read_to_string(&mut err).expect("a string");
+        (out, err, self.child.wait().expect("completion").code())
     }
 
     fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.child.id().cast_signed()), signal).expect("it runs");
+        kill(Pid::from_raw(self.child.id().cast_signed()), signal).expect("a running process");
     }
 }
 
@@ -101,7 +101,7 @@ fn a_second_holder_waits_or_gives_up() {
     let refused = agent.cli(&["lock", "-timeout=50ms", "a", "true"]);
     assert_eq!(stderr(&refused), "Shutdown triggered or timeout during lock acquisition\n");
     assert_eq!(refused.status.code(), Some(1));
-    assert_eq!(sessions(&agent), 1, "who gives up leaves no session behind");
+    assert_eq!(sessions(&agent), 1, "a timeout leaves no session behind");
     let mut second = Locking::start(&agent, &["-verbose", "a", "true"]);
     second.wait_line("Attempting lock acquisition");
     first.signal(Signal::SIGTERM);
@@ -127,7 +127,7 @@ fn a_child_that_ignores_the_end_of_its_lock_is_killed() {
     assert_eq!((err.as_str(), code), ("Error running handler: signal: killed\n", Some(0)));
 }
 
-/// Whether a process is there and no zombie.
+/// Returns whether a process exists and is not a zombie.
 fn lives(pid: &str) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     status.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
@@ -136,7 +136,7 @@ fn lives(pid: &str) -> bool {
 #[test]
 fn a_child_ends_with_the_time_of_its_lock_when_the_agent_says_nothing_any_more() {
     let agent = dev().start();
-    // neither the shell nor what it has started wants to end
+    // Both the shell and its child ignore SIGTERM.
     let child = "trap '' TERM; sh -c 'echo $$; while :; do sleep 0.1; done' & while :; do sleep 1; done";
     let mut locking = Locking::start(&agent, &["-verbose", "a", child]);
     locking.wait_line("Starting handler");
@@ -146,13 +146,13 @@ fn a_child_ends_with_the_time_of_its_lock_when_the_agent_says_nothing_any_more()
     agent.signal(Signal::SIGSTOP);
     let silent = Instant::now();
     locking.wait_line("Lock lost, killing child");
-    wait_until("the end of what the child has started", || !lives(pid.trim()));
-    // the time to live of the session, and a little for a machine that is busy
+    wait_until("the grandchild to exit", || !lives(pid.trim()));
+    // The session TTL, plus slack for a busy machine.
     assert!(silent.elapsed() < Duration::from_secs(15 + 3), "{:?}", silent.elapsed());
     let (_, errors, code) = locking.finish();
     agent.signal(Signal::SIGCONT);
     assert_eq!(code, Some(1), "{errors}");
-    assert!(errors.contains("the agent does not answer; the lock ends with its session"), "{errors}");
+    assert!(errors.contains("the agent did not respond; the lock will expire with its session"), "{errors}");
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_semaphore_has_room_for_as_many_as_agreed() {
 #[test]
 fn a_semaphore_is_shared_with_the_reference() {
     let Some(reference) = reference_binary() else {
-        println!("skipped: CONSUL_BIN names no reference binary");
+        println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let agent = dev().start();

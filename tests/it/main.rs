@@ -1,9 +1,11 @@
-//! Whole-binary tests. One test binary: every further one would cost a full link.
+//! Integration tests of the `tribune` binary. They form one test binary, because each additional
+//! one would cost a full link.
 //!
-//! Each agent gets a loopback address of its own (127.x.y.z), so all of them use the default ports side by side.
-//! `CONSUL_BIN=/path/to/consul cargo test` also runs the comparisons with a real one and, with
-//! `SERF_BIN=/path/to/serf`, pools and clusters of both makes. `TRIBUNE_UNDER_TEST=/path/to/consul`
-//! runs the tests of clusters on that binary instead of ours, which tests the tests.
+//! Each agent gets its own loopback address (127.x.y.z), so all of them can use the default ports
+//! concurrently. `CONSUL_BIN=/path/to/consul` enables the comparisons with Consul and the mixed
+//! clusters, and `SERF_BIN=/path/to/serf` enables the mixed gossip pools.
+//! `TRIBUNE_UNDER_TEST=/path/to/consul` runs the cluster tests against Consul instead, which
+//! validates the tests themselves.
 
 mod support;
 

@@ -1,4 +1,5 @@
-//! Entries of the mesh between datacenters with access control, and what the leader adds to them.
+//! Config entry replication with ACLs, API gateway status written by the leader, and the `expose`
+//! and `export` commands.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -36,23 +37,23 @@ fn copies_are_made_with_the_replication_token() {
 
     let join = format!("-retry-join-wan={}", near.address);
     let far = member("far").acl().server_of(1).arg("-datacenter=dc2").arg(primary).arg(join).start();
-    // it sees some of the entries, and a part of them is worse than none
+    // This token can read only some entries, and partial replication is worse than none.
     let use_rules = |rules: &str| {
         let body = json!({"Token": near.token(rules).1}).to_string();
         wait_until("the replication token", || far.put("/v1/agent/token/replication", &body).status == 200);
     };
     use_rules(r#"service_prefix "" { policy = "read" }"#);
-    wait_until("a refusal", || far.log().contains("the replication token may not read all config entries"));
+    wait_until("the permission error", || far.log().contains("the replication token may not read all config entries"));
     assert_eq!(names(&far), Vec::<String>::new());
 
     use_rules(r#"acl = "read" operator = "read" service_prefix "" { policy = "read" intentions = "read" }"#);
-    wait_until("copies", || {
+    wait_until("replication", || {
         let (copies, originals) = (names(&far), names(&near));
         copies == originals && originals.len() == 5
     });
     let asked = "/v1/connect/intentions/check?source=api&destination=web";
     assert_eq!(far.get(asked).json(), json!({"Allowed": true}));
-    // what the leader of the primary datacenter says of routes is told here too
+    // Route status written by the primary's leader is replicated too.
     wait_until("the route's state", || {
         far.ask_json("/v1/config/http-route/r")["Status"] == near.ask_json("/v1/config/http-route/r")["Status"]
     });
@@ -72,7 +73,7 @@ fn routes_are_bound_to_their_gateway_and_say_so() {
     assert_eq!(conditions()[0]["Message"], "route is valid");
     assert_eq!(agent.get("/v1/catalog/gateway-services/gw").json()[0]["Service"]["Name"], "web");
 
-    // writing it again as it was changes nothing, and users have no say in its state
+    // Rewriting the entry changes nothing, and users cannot set its status.
     let stored = agent.get("/v1/config/http-route/r").json();
     let mut again = stored.clone();
     again["Status"] = json!({"Conditions": []});
@@ -89,7 +90,7 @@ fn routes_are_bound_to_their_gateway_and_say_so() {
 #[test]
 fn services_are_exposed_and_exported_by_command() {
     let agent = dev().start();
-    wait_until("the authority", || {
+    wait_until("the CA", || {
         agent.ask_json("/v1/connect/ca/roots")["ActiveRootID"].as_str().is_some_and(|id| !id.is_empty())
     });
     let expose = ["connect", "expose", "-ingress-gateway=in", "-service=web", "-port=80"];
@@ -99,7 +100,7 @@ fn services_are_exposed_and_exported_by_command() {
     let updated = "Updating service definition for \"web\" on listener with port 80\n";
     assert_eq!(again, format!("{updated}{text}Intention already exists for \"in\" -> \"web\"\n"));
     let http = agent.cli(&["connect", "expose", "-ingress-gateway=in", "-service=web", "-port=80", "-protocol=http"]);
-    let text = "Listener on port 80 already configured with conflicting protocol \"tcp\"\nFor a service there: -protocol=tcp\n";
+    let text = "Listener on port 80 already configured with conflicting protocol \"tcp\"\nTo add a service to this listener, use -protocol=tcp\n";
     assert_eq!((http.status.code(), stderr(&http).as_str()), (Some(1), text));
     assert_eq!(agent.get("/v1/health/ingress/web").json(), json!([]));
     assert_eq!(agent.get("/v1/catalog/gateway-services/in").json()[0]["Port"], 80);

@@ -189,7 +189,7 @@ fn envoy_api_gateway_applies_its_extensions_or_stops_listening() {
         status.is_none()
     });
     let log = agent.log();
-    assert!(log.contains("a required Envoy extension cannot be applied") && log.contains("absent is no upstream"));
+    assert!(log.contains("a required Envoy extension cannot be applied") && log.contains("absent is not an upstream"));
 }
 
 #[test]

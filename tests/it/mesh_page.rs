@@ -1,11 +1,11 @@
-//! The first steps of docs/mesh.md as they stand there: two services, a call, a rule, a refusal.
+//! Runs `docs/mesh-tutorial.md` and the commands of `docs/mesh-envoy.md` verbatim.
 
 use crate::support::mesh::*;
 use crate::support::page::{Desk, blocks, has};
 use crate::support::*;
 
-const PAGE: &str = include_str!("../../docs/mesh.md");
-const WALK: &str = "Ten minutes to a denied call";
+const TUTORIAL: &str = include_str!("../../docs/mesh-tutorial.md");
+const ENVOY_PAGE: &str = include_str!("../../docs/mesh-envoy.md");
 
 #[test]
 fn a_beginner_gets_from_two_services_to_a_denied_call() {
@@ -13,7 +13,7 @@ fn a_beginner_gets_from_two_services_to_a_denied_call() {
         println!("skipped: curl is not installed");
         return;
     }
-    let steps: Vec<_> = blocks(PAGE).into_iter().filter(|block| block.heading == WALK).collect();
+    let steps = blocks(TUTORIAL);
     let (first, rest) = steps.split_first().expect("the page has steps");
     let setting = first.text.split('\'').nth(1).expect("an agent with a setting");
     assert!(first.text.starts_with("tribune agent -dev -hcl"), "{}", first.text);
@@ -25,7 +25,7 @@ fn a_beginner_gets_from_two_services_to_a_denied_call() {
     let mut calls = Vec::new();
     for block in rest {
         if block.language == "hcl" {
-            // one machine has the services of all tests: each test has an address
+            // All tests share one machine, so rewrite the services to use this test's address.
             let (name, text) = service_files(&agent, block);
             std::fs::write(desk.path().join(name), text).expect("written");
             continue;
@@ -34,7 +34,7 @@ fn a_beginner_gets_from_two_services_to_a_denied_call() {
             let command = line.split(" #").next().unwrap_or_default().trim_end();
             match command.strip_prefix("! ") {
                 Some(refused) => {
-                    wait_until("the refusal", || desk.run(refused).is_err());
+                    wait_until("the denial", || desk.run(refused).is_err());
                     calls.push("refused".to_owned());
                 }
                 None if command.starts_with("python3 ") => {
@@ -59,7 +59,7 @@ fn envoys_start_as_the_page_says() {
     service(&agent, "db", parrot("db")).register(&agent);
     service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
     let _db = connect_envoy(&agent, &["-sidecar-for", "db"]);
-    let shown = blocks(PAGE).into_iter().filter(|block| block.heading == "Envoy").flat_map(|block| block.text.lines());
+    let shown = blocks(ENVOY_PAGE).into_iter().filter(|block| block.heading == "Starting Envoy").flat_map(|block| block.text.lines());
     let commands: Vec<&str> = shown.filter(|line| line.starts_with("$ tribune connect envoy")).collect();
     assert_eq!(commands.len(), 3);
     for command in commands {
@@ -88,10 +88,10 @@ fn an_envoy_needs_a_token_for_its_service() {
     let (_, db) = agent.token(r#"service "db" { policy = "write" } service_prefix "" { policy = "read" }"#);
     let _web = connect_envoy(&agent, &["-sidecar-for", "web", "-token", &web]);
     let address = format!("{}:5432", agent.address);
-    // another's token gets nothing
+    // The token of another service is denied.
     let stranger = connect_envoy(&agent, &["-sidecar-for", "db", "-token", &web]);
-    wait_until("a refusal", || stranger.log().contains("closed: 7, Permission"));
-    assert!(agent.log().contains("an Envoy is refused: proxy=db-sidecar-proxy"));
+    wait_until("the denial", || stranger.log().contains("closed: 7, Permission"));
+    assert!(agent.log().contains("denied an xDS stream: proxy=db-sidecar-proxy"));
     assert!(greeting(&address).is_none());
     drop(stranger);
     let _db = connect_envoy(&agent, &["-sidecar-for", "db", "-token", &db]);

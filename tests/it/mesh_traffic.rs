@@ -1,5 +1,6 @@
-//! Traffic between services behind proxies, each scenario with the built-in proxy and with Envoy: they are told the same and do the same.
-//! Envoy is there when `ENVOY_BIN` or PATH has it.
+//! Service mesh traffic scenarios. Each runs with both the built-in proxy and Envoy, which must
+//! behave the same for the same configuration. The Envoy variants require `ENVOY_BIN` or `envoy` in
+//! `PATH`.
 
 use crate::support::cluster::member;
 use crate::support::jwt::{Signer, now};
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::time::Instant;
 
-/// Starts a proxy beside an agent.
+/// A function that starts a proxy for an agent.
 pub type Start = fn(&TestAgent, &[&str]) -> ProxyProcess;
 
 macro_rules! scenarios {
@@ -34,42 +35,43 @@ macro_rules! scenarios {
 pub(crate) use scenarios;
 
 scenarios! {
-    a_canary_gets_its_share_of_the_requests,
-    a_new_root_loses_no_request,
-    a_rule_holds_for_requests_on_open_connections,
-    an_intention_can_ask_for_a_token_and_for_what_it_says,
-    another_service_stands_in_while_no_instance_is_healthy,
+    api_and_ingress_gateways_expose_only_their_routes,
     datacenters_reach_each_other_through_mesh_gateways,
-    no_rule_is_evaded_by_capitals_or_by_sending_a_header_twice,
-    one_healthy_instance_of_two_takes_all,
-    programs_outside_are_reached_through_a_terminating_gateway,
-    requests_are_read_and_tls_is_spoken_as_the_mesh_entry_says,
-    requests_are_routed_by_what_they_ask_for,
-    who_is_outside_reaches_what_gateways_expose,
+    external_services_are_reached_through_a_terminating_gateway,
+    failover_applies_while_no_instance_is_healthy,
+    intentions_apply_to_requests_on_open_connections,
+    intentions_can_require_a_jwt_with_claims,
+    intentions_resist_upper_case_names_and_repeated_headers,
+    mesh_entry_controls_normalization_and_tls_versions,
+    one_healthy_instance_of_two_gets_all_requests,
+    root_rotation_loses_no_request,
+    router_matches_path_header_query_and_method,
+    splitter_sends_a_canary_its_share_of_requests,
 }
 
-/// All services speak HTTP.
+/// Sets the default protocol of all services to HTTP.
 fn speak_http(agent: &TestAgent) {
     let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } });
     agent.put_ok("/v1/config", entry.to_string());
 }
 
-fn a_rule_holds_for_requests_on_open_connections(proxy: Start) {
+fn intentions_apply_to_requests_on_open_connections(proxy: Start) {
     let agent = dev().start();
     speak_http(&agent);
     service(&agent, "db", web_server("db")).register(&agent);
     service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    wait_until("db answers", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
+    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
     let mut connection = Connection::open(&address);
-    // the built-in proxy ends the connection between the proxies: that of the caller answers then
+    // The built-in proxy closes the connection between the proxies, so the caller's proxy responds
+    // with 503.
     let holds =
         |action: &str, status: u16| if action == "allow" { status == 200 } else { [403, 503].contains(&status) };
     for action in ["deny", "allow", "deny", "allow"] {
         decide(&agent, "web", "db", action);
         let decided = Instant::now();
-        wait_until("the rule holds", || holds(action, connection.get("/")));
+        wait_until("the intention to apply", || holds(action, connection.get("/")));
         println!("{action} after {:?}", decided.elapsed());
     }
     let permission = json!({ "Action": "allow", "HTTP": { "PathPrefix": "/public", "Methods": ["GET"] } });
@@ -81,14 +83,15 @@ fn a_rule_holds_for_requests_on_open_connections(proxy: Start) {
         (connection.get("/public/a"), connection.get("/public/not/b")) == (200, 403)
     });
     for evasion in ["//public/not/b", "/public//not/b", "/public/%2fnot/b", "/public/x/../not/b", "/public/./not"] {
-        // Envoy reads paths so from the first rule about them on, which the connections between the proxies learn by ending
-        wait_until(&format!("a refusal of {evasion}"), || {
+        // Envoy normalizes paths once the first path rule exists, but only on new connections
+        // between the proxies.
+        wait_until(&format!("a denial of {evasion}"), || {
             request(&address, "GET", evasion, &[], b"").is_ok_and(|answer| answer.status == 403)
         });
     }
 }
 
-fn no_rule_is_evaded_by_capitals_or_by_sending_a_header_twice(proxy: Start) {
+fn intentions_resist_upper_case_names_and_repeated_headers(proxy: Start) {
     let agent = dev().start();
     speak_http(&agent);
     let role = |action: &str, form: &str, text: &str| json!({ "Action": action, "HTTP": { "Header": [{ "Name": "x-role", form: text }] } });
@@ -104,14 +107,14 @@ fn no_rule_is_evaded_by_capitals_or_by_sending_a_header_twice(proxy: Start) {
         let headers: Vec<_> = roles.iter().map(|role| ("x-role", *role)).collect();
         request(&address, "GET", "/", &headers, b"").map_or(0, |answer| answer.status)
     };
-    wait_until("others get in", || ask(&["user"]) == 200);
+    wait_until("other roles to be allowed", || ask(&["user"]) == 200);
     for roles in [&["admin"][..], &["admin", "admin"], &["user", "admin"], &["root1", "user"], &["user", "root1"]] {
         assert_eq!(ask(roles), 403, "{roles:?}");
     }
     assert_eq!((ask(&[]), ask(&["user", "users"])), (200, 200));
 }
 
-fn requests_are_read_and_tls_is_spoken_as_the_mesh_entry_says(proxy: Start) {
+fn mesh_entry_controls_normalization_and_tls_versions(proxy: Start) {
     let agent = dev().start();
     speak_http(&agent);
     service(&agent, "db", web_server("db")).register(&agent);
@@ -132,11 +135,12 @@ fn requests_are_read_and_tls_is_spoken_as_the_mesh_entry_says(proxy: Start) {
     answers("/a%2Fb", &[], 400);
     answers("/a/b", &underscore, 400);
     answers("/a/b", &[], 200);
-    // Envoy calls with 1.2 unless more is said to be allowed
+    // Envoy's outbound maximum is TLS 1.2 unless it is raised explicitly.
     entry["TLS"] = json!({ "Incoming": { "TLSMinVersion": "TLSv1_3" }, "Outgoing": { "TLSMaxVersion": "TLSv1_3" } });
     entry["HTTP"]["Incoming"] = json!({});
     agent.put_ok("/v1/config", entry.to_string());
-    // who reads requests otherwise has also heard of TLS
+    // Once the normalization change is visible, the TLS change in the same entry has been applied
+    // too.
     answers("/a%2Fb", &[], 200);
     entry["TLS"]["Outgoing"] = json!({ "TLSMaxVersion": "TLSv1_2" });
     agent.put_ok("/v1/config", entry.to_string());
@@ -146,7 +150,7 @@ fn requests_are_read_and_tls_is_spoken_as_the_mesh_entry_says(proxy: Start) {
     answers("/a/b", &[], 200);
 }
 
-fn one_healthy_instance_of_two_takes_all(proxy: Start) {
+fn one_healthy_instance_of_two_gets_all_requests(proxy: Start) {
     let agent = dev().start();
     speak_http(&agent);
     let entry = json!({ "Kind": "service-resolver", "Name": "db", "Failover": { "*": { "Service": "spare" } } });
@@ -169,7 +173,7 @@ fn one_healthy_instance_of_two_takes_all(proxy: Start) {
     });
     agent.put_ok("/v1/agent/check/fail/db-2-up", "");
     let mut in_a_row = 0;
-    wait_until("the other has all", || {
+    wait_until("all requests to reach the healthy instance", || {
         in_a_row = if ask() == "db-1" { in_a_row + 1 } else { 0 };
         in_a_row == 30
     });
@@ -177,10 +181,10 @@ fn one_healthy_instance_of_two_takes_all(proxy: Start) {
     assert_eq!(elsewhere, 0, "of 200 requests");
 }
 
-/// Method, path, headers, and who answers.
+/// Method, path, headers, and the service that must respond.
 type Asked = (&'static str, &'static str, &'static [(&'static str, &'static str)], &'static str);
 
-fn requests_are_routed_by_what_they_ask_for(proxy: Start) {
+fn router_matches_path_header_query_and_method(proxy: Start) {
     let agent = dev().start();
     speak_http(&agent);
     let route = |matching: serde_json::Value, service: &str| json!({ "Match": { "HTTP": matching }, "Destination": { "Service": service, "PrefixRewrite": "/" } });
@@ -220,7 +224,7 @@ fn requests_are_routed_by_what_they_ask_for(proxy: Start) {
     }
 }
 
-fn a_canary_gets_its_share_of_the_requests(proxy: Start) {
+fn splitter_sends_a_canary_its_share_of_requests(proxy: Start) {
     let agent = dev().start();
     let write = |entry: serde_json::Value| agent.put_ok("/v1/config", entry.to_string());
     write(json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }));
@@ -245,14 +249,14 @@ fn a_canary_gets_its_share_of_the_requests(proxy: Start) {
         seen.extend(ask().map(|answer| (answer.text(), 0)));
         seen.len() == 2
     });
-    // a tenth of a thousand that are drawn is in this range but once in a million times
+    // With a 10 % weight, 1000 samples fall outside this range about once in a million runs.
     for _ in 0..1000 {
-        *seen.entry(ask().expect("an answer").text()).or_default() += 1;
+        *seen.entry(ask().expect("a response").text()).or_default() += 1;
     }
     assert!((55..=150).contains(&seen["new"]), "{seen:?}");
 }
 
-fn an_intention_can_ask_for_a_token_and_for_what_it_says(proxy: Start) {
+fn intentions_can_require_a_jwt_with_claims(proxy: Start) {
     let (agent, signer) = (dev().start(), Signer::new());
     let write = |entry: serde_json::Value| agent.put_ok("/v1/config", entry.to_string());
     let keys = STANDARD.encode(json!({ "keys": [signer.jwk()] }).to_string());
@@ -272,13 +276,13 @@ fn an_intention_can_ask_for_a_token_and_for_what_it_says(proxy: Start) {
         let bearer = format!("Bearer {token}");
         request(&address, "GET", "/", &[("Authorization", &bearer)], b"").map_or(0, |answer| answer.status)
     };
-    wait_until("an administrator gets in", || ask("admin") == 200);
+    wait_until("the admin role to be allowed", || ask("admin") == 200);
     assert_eq!(ask("guest"), 403);
-    let without = request(&address, "GET", "/", &[], b"").expect("an answer").status;
+    let without = request(&address, "GET", "/", &[], b"").expect("a response").status;
     assert!([401, 403].contains(&without), "{without}");
 }
 
-fn another_service_stands_in_while_no_instance_is_healthy(proxy: Start) {
+fn failover_applies_while_no_instance_is_healthy(proxy: Start) {
     let agent = dev().start();
     service(&agent, "spare", parrot("spare")).register(&agent);
     let entry = json!({ "Kind": "service-resolver", "Name": "db", "Failover": { "*": { "Service": "spare" } } });
@@ -295,7 +299,7 @@ fn another_service_stands_in_while_no_instance_is_healthy(proxy: Start) {
     reaches(&db, "db");
 }
 
-fn a_new_root_loses_no_request(proxy: Start) {
+fn root_rotation_loses_no_request(proxy: Start) {
     let agent = dev().start();
     let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } });
     agent.put_ok("/v1/config", entry.to_string());
@@ -303,7 +307,7 @@ fn a_new_root_loses_no_request(proxy: Start) {
     service(&agent, "web", 1).uses(&agent, "db", 5432).register(&agent);
     let _proxies = ["db", "web"].map(|id| proxy(&agent, &["-sidecar-for", id]));
     let address = format!("{}:5432", agent.address);
-    wait_until("db answers", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
+    wait_until("db responds", || request(&address, "GET", "/", &[], b"").is_ok_and(|answer| answer.status == 200));
     let load = Load::start(&address, 4);
     load.wait_more(50);
     for _ in 0..2 {
@@ -329,7 +333,7 @@ pub fn gateway(agent: &TestAgent, proxy: Start, kind: &str, name: &str) -> Proxy
     proxy(agent, &words)
 }
 
-fn who_is_outside_reaches_what_gateways_expose(proxy: Start) {
+fn api_and_ingress_gateways_expose_only_their_routes(proxy: Start) {
     let agent = dev().start();
     speak_http(&agent);
     for name in ["web", "api", "secret"] {
@@ -368,13 +372,14 @@ fn who_is_outside_reaches_what_gateways_expose(proxy: Start) {
     }
 }
 
-/// Whether somebody answers there, and not only greets: Envoy asks its rules when the caller says something.
+/// Returns whether data is echoed at `address`. A greeting is not enough, because Envoy evaluates
+/// RBAC only when the caller sends data.
 pub fn talks(address: &str) -> bool {
     let Some((mut stream, _)) = greeting(address) else { return false };
     stream.write_all(b"x").is_ok() && matches!(stream.read(&mut [0; 1]), Ok(1))
 }
 
-fn programs_outside_are_reached_through_a_terminating_gateway(proxy: Start) {
+fn external_services_are_reached_through_a_terminating_gateway(proxy: Start) {
     let agent = dev().start();
     for name in ["bank", "vault"] {
         let outside = json!({ "Name": name, "Address": "127.0.0.1", "Port": parrot(name) });
@@ -390,7 +395,7 @@ fn programs_outside_are_reached_through_a_terminating_gateway(proxy: Start) {
     reaches(&vault, "vault");
     decide(&agent, "web", "bank", "deny");
     println!("denied after {:?}", ends(stream));
-    wait_until("no new ones either", || !talks(&bank));
+    wait_until("new connections to be denied", || !talks(&bank));
     reaches(&vault, "vault");
 }
 
@@ -411,7 +416,7 @@ fn datacenters_reach_each_other_through_mesh_gateways(proxy: Start) {
     let _gateways = [&near, &far].map(|agent| gateway(agent, proxy, "mesh", "mesh-gateway"));
     let db = format!("{}:5432", near.address);
     let stream = reaches(&db, "db");
-    // both ends are who they were: the rules of db are about web
+    // mTLS is end to end, so intentions for `db` still apply to `web`.
     decide(&near, "web", "db", "deny");
     ends(stream);
 }

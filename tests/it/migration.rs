@@ -1,4 +1,5 @@
-//! docs/migration.md with a real Consul (`CONSUL_BIN`) as what is left and what is gone back to, by the commands of the page.
+//! Runs the commands of `docs/migration.md`: migrating from a real Consul (`CONSUL_BIN`) and back
+//! to it.
 
 use crate::support::cluster::*;
 use crate::support::page::{Desk, command, commands};
@@ -10,7 +11,7 @@ use std::time::Instant;
 
 const PAGE: &str = include_str!("../../docs/migration.md");
 
-/// The real Consul, or a printed reason.
+/// Returns the path of Consul, or prints a skip message.
 fn consul() -> Option<String> {
     let binary = reference_binary();
     if binary.is_none() {
@@ -37,41 +38,42 @@ fn node_id(agent: &TestAgent) -> String {
     agent.get("/v1/agent/self").json()["Config"]["NodeID"].as_str().expect("an id").to_owned()
 }
 
-/// What a client agent holds: a service with a check that is told its state, a check of the node, and one of its own port.
+/// Registers local state on a client agent: a service with a TTL check and a TCP check, and a node
+/// check.
 fn furnish(client: &TestAgent) {
     let port = format!(r#"{{"CheckID":"port","TCP":"{}","Interval":"200ms"}}"#, client.http_address());
-    let told = r#"{"CheckID":"told","TTL":"1h"}"#;
+    let told = r#"{"CheckID":"ttl","TTL":"1h"}"#;
     let service =
         format!(r#"{{"Name":"web","ID":"web-1","Port":80,"Tags":["v1"],"Meta":{{"a":"b"}},"Checks":[{told},{port}]}}"#);
     client.put_ok("/v1/agent/service/register", service);
     client.put_ok("/v1/agent/check/register", r#"{"ID":"disk","Name":"disk","TTL":"1h"}"#);
-    client.put_ok("/v1/agent/check/update/told", r#"{"Status":"warning","Output":"so so"}"#);
-    client.put_ok("/v1/agent/check/update/disk", r#"{"Status":"passing","Output":"room"}"#);
+    client.put_ok("/v1/agent/check/update/ttl", r#"{"Status":"warning","Output":"so so"}"#);
+    client.put_ok("/v1/agent/check/update/disk", r#"{"Status":"passing","Output":"enough space"}"#);
 }
 
-/// A client agent stands in the catalog with all of [`furnish`].
+/// Waits until the catalog shows the node with everything from [`register_local_state`].
 #[track_caller]
 fn wait_furnished(agent: &TestAgent, node: &str, id: &str) {
     let wanted: BTreeSet<(&str, &str)> =
-        [("serfHealth", "passing"), ("told", "warning"), ("port", "passing"), ("disk", "passing")].into();
+        [("serfHealth", "passing"), ("ttl", "warning"), ("port", "passing"), ("disk", "passing")].into();
     wait_until(&format!("{node} as it was, seen by {}", agent.name), || {
         let rows = agent.ask_json(&format!("/v1/health/node/{node}"));
         let rows = rows.as_array().cloned().unwrap_or_default();
         let found: BTreeSet<(&str, &str)> =
             rows.iter().filter_map(|row| Some((row["CheckID"].as_str()?, row["Status"].as_str()?))).collect();
-        let told = rows.iter().any(|row| row["CheckID"] == "told" && row["Output"] == "so so");
+        let told = rows.iter().any(|row| row["CheckID"] == "ttl" && row["Output"] == "so so");
         found == wanted && told && agent.ask_json(&format!("/v1/catalog/node/{node}"))["Node"]["ID"] == id
     });
     let service = &agent.ask_json("/v1/catalog/service/web")[0];
     assert_eq!((&service["ServiceID"], &service["ServiceTags"]), (&json!("web-1"), &json!(["v1"])));
 }
 
-/// The state of the check that is told its state, by the agent itself.
+/// Returns the agent's local status of the TTL check.
 fn told(client: &TestAgent) -> String {
-    client.get("/v1/agent/checks").json()["told"]["Status"].as_str().expect("a state").to_owned()
+    client.get("/v1/agent/checks").json()["ttl"]["Status"].as_str().expect("a state").to_owned()
 }
 
-/// What servers hold: a key, a prepared query, a node from outside.
+/// Writes server state: a key, a prepared query and an external node.
 fn fill(server: &TestAgent) {
     server.write("config/color", "blue");
     assert_eq!(server.send("POST", "/v1/query", r#"{"Name":"near","Service":{"Service":"web"}}"#).status, 200);
@@ -87,7 +89,7 @@ fn assert_filled(server: &TestAgent) {
     assert_eq!(server.get("/v1/catalog/service/db").json()[0]["Node"], "outside");
 }
 
-/// All servers stand in the catalog with the ids that they have now.
+/// Waits until the catalog lists every server with its current node ID.
 #[track_caller]
 fn wait_own_nodes(cluster: &Cluster) {
     for server in &cluster.servers {
@@ -105,7 +107,7 @@ fn against(desk: &Desk, agent: &TestAgent, line: &str) -> String {
     desk.run_with(&[("CONSUL_HTTP_ADDR", &address)], line).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// A configuration file as servers of Consul have it.
+/// Returns a typical Consul server configuration.
 fn server_file(data: &str, address: &str, key: &str) -> String {
     format!(
         "datacenter = \"dc1\"\ndata_dir = {data:?}\nserver = true\nbootstrap_expect = 3\nbind_addr = {address:?}\n\
@@ -115,7 +117,7 @@ fn server_file(data: &str, address: &str, key: &str) -> String {
 
 #[test]
 fn servers_and_client_agents_move_side_by_side() {
-    const SECTION: &str = "Side by side";
+    const SECTION: &str = "Side-by-side migration";
     let Some(consul) = consul() else { return };
     let desk = desk(&consul);
     let (old_key, new_key) = (key(&desk), key(&desk));
@@ -130,7 +132,8 @@ fn servers_and_client_agents_move_side_by_side() {
     let id = node_id(&client);
     wait_furnished(&old.servers[0], "c1", &id);
 
-    // 1. servers with the configuration files of Consul, each with addresses, a directory and a key of its own
+    // 1. Start servers from Consul's configuration files, with their own addresses, directories and
+    //    gossip key.
     let blocks = commands(PAGE, SECTION);
     let (copy, rest) = blocks[0].split_once('\n').expect("several lines");
     let (validate, rest) = rest.split_once('\n').expect("several lines");
@@ -140,7 +143,7 @@ fn servers_and_client_agents_move_side_by_side() {
     let start = |(builder, old): (AgentBuilder, &TestAgent)| {
         let dir = desk.path().join(builder.planned_name());
         let config = dir.join("config");
-        fs::create_dir_all(&config).expect("a folder");
+        fs::create_dir_all(&config).expect("a directory");
         desk.place("/etc/consul.d", &old.dir.join("config").display().to_string());
         desk.place("/etc/tribune.d", &config.display().to_string());
         desk.run(copy).unwrap_or_else(|error| panic!("{error}"));
@@ -156,13 +159,13 @@ fn servers_and_client_agents_move_side_by_side() {
     cluster.wait_voters(3);
     assert_eq!(against(&desk, &cluster.servers[0], list).matches("true").count(), 3);
 
-    // 2. the state
+    // 2. Move the state.
     for line in blocks[1].lines() {
         against(&desk, if line.starts_with("consul") { &old.servers[0] } else { &cluster.servers[0] }, line);
     }
     assert_filled(&cluster.servers[0]);
 
-    // 3. the client agent with the binary of Consul
+    // 3. Move the client agent, which still runs Consul.
     let (leave, start) = blocks[2].split_once("# in its configuration").expect("the configuration is changed");
     let start = start.split_once('\n').expect("several lines").1;
     desk.place("/var/lib/consul", &client.dir.join("data").display().to_string());
@@ -170,7 +173,7 @@ fn servers_and_client_agents_move_side_by_side() {
     client.wait_exit();
     client.write_config("join.hcl", &format!("retry_join = {}", hcl_list(&addresses)));
     client.write_config("extra-2.hcl", &encrypt(&new_key));
-    let config = fs::read_dir(client.dir.join("config")).expect("a folder").flatten();
+    let config = fs::read_dir(client.dir.join("config")).expect("a directory").flatten();
     let keys = config.filter(|entry| fs::read_to_string(entry.path()).is_ok_and(|text| text.contains(&old_key)));
     keys.for_each(|entry| fs::write(entry.path(), encrypt(&new_key)).expect("a file"));
     desk.run_on(&mut client, start);
@@ -178,32 +181,32 @@ fn servers_and_client_agents_move_side_by_side() {
     wait_furnished(&cluster.servers[0], "c1", &id);
     assert!(against(&desk, &client, "tribune members").contains("new-1"));
 
-    // 4. its binary
+    // 4. Replace its binary.
     let (_, moved) = blocks[3].split_once("mv ").expect("the data is moved");
     let moved = moved.lines().next().expect("a line");
     client.stop();
-    fs::create_dir(client.dir.join("moved")).expect("a folder");
+    fs::create_dir(client.dir.join("moved")).expect("a directory");
     desk.place("/var/lib/tribune", &client.dir.join("moved").display().to_string());
     desk.run(&format!("mv {}", moved.replace("chown ", ": chown "))).unwrap_or_else(|error| panic!("{error}"));
     let data = format!("-data-dir={}", client.dir.join("moved").display());
     client.edit_args(|args| {
-        let flag = args.iter_mut().find(|arg| arg.starts_with("-data-dir=")).expect("it has data");
+        let flag = args.iter_mut().find(|arg| arg.starts_with("-data-dir=")).expect("a data directory flag");
         *flag = data;
     });
     client.use_binary(BINARY);
-    wait_until("no node of it", || !cluster.servers[0].lists_node("c1"));
+    wait_until("the node to leave the catalog", || !cluster.servers[0].lists_node("c1"));
     client.start_again();
     assert_eq!(told(&client), "warning");
     wait_furnished(&cluster.servers[0], "c1", &id);
     assert_eq!(node_id(&client), id);
     assert_eq!(client.read("config/color").as_deref(), Some("blue"));
 
-    // the old servers are in nobody's pool, and their nodes go from the catalog
+    // The old servers are not in the new gossip pool, so their nodes are removed from the catalog.
     for server in &old.servers {
         wait_until("no node of an old server", || !cluster.servers[0].lists_node(&server.name));
     }
     assert_filled(&cluster.servers[0]);
-    // the directory of a server of Consul is not taken
+    // The data directory of a Consul server is rejected.
     let mut wrong = member("wrong").server_of(1).dir(&old.servers[0].dir).no_wait().start();
     assert_eq!(wrong.wait_exit(), Some(1));
     assert!(wrong.log().contains("raft.db"), "{}", wrong.log());
@@ -211,7 +214,7 @@ fn servers_and_client_agents_move_side_by_side() {
 
 #[test]
 fn servers_are_replaced_in_place_and_client_agents_find_them() {
-    const SECTION: &str = "In place";
+    const SECTION: &str = "In-place migration";
     let Some(consul) = consul() else { return };
     let desk = desk(&consul);
     let key = key(&desk);
@@ -249,7 +252,7 @@ fn servers_are_replaced_in_place_and_client_agents_find_them() {
 
 #[test]
 fn a_cluster_goes_back_to_consul() {
-    const SECTION: &str = "Going back";
+    const SECTION: &str = "Roll back to Consul";
     let Some(consul) = consul() else { return };
     let desk = desk(&consul);
     let (here, there) = (key(&desk), key(&desk));
@@ -276,7 +279,7 @@ fn a_cluster_goes_back_to_consul() {
     client.use_binary(&consul);
     desk.run_on(&mut client, start);
     wait_until("the service of a file", || old.servers[0].passing("api").contains("c1"));
-    wait_until("no service of before", || old.servers[0].ask_json("/v1/catalog/service/web") == json!([]));
+    wait_until("the old service to be removed", || old.servers[0].ask_json("/v1/catalog/service/web") == json!([]));
     furnish(&client);
     wait_furnished(&old.servers[0], "c1", &id);
     assert_eq!(node_id(&client), id);

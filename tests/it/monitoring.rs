@@ -1,5 +1,5 @@
-//! What `packaging/monitoring` asks for is what agents export: dashboards and alerts that ask for a name nobody exports are
-//! silent for ever.
+//! Checks that agents export every metric used in `packaging/monitoring`. A dashboard or alert on a
+//! missing metric would stay silent forever.
 
 use crate::support::cluster::{cluster, cluster_with, member};
 use crate::support::tls::{Authority, Life};
@@ -12,13 +12,13 @@ const DASHBOARD: &str = include_str!("../../packaging/monitoring/grafana-dashboa
 const ALERTS: &str = include_str!("../../packaging/monitoring/alerts.yml");
 const OPERATIONS: &str = include_str!("../../docs/operations.md");
 
-/// Series that need more than a quiet pool to appear, each with what makes it.
+/// Metric prefixes that do not appear in an idle cluster, each with the condition that produces it.
 const RARE: &[(&str, &str)] = &[
     ("consul_acl_", "access control, which has a test of its own"),
     ("consul_leader_replication_", "a secondary datacenter"),
     ("consul_serf_member_flap", "a member that failed and came back within a minute"),
     ("consul_memberlist_health_score", "a probe that failed"),
-    ("consul_memberlist_msg_suspect", "a member that did not answer"),
+    ("consul_memberlist_msg_suspect", "a member that did not respond"),
     ("consul_memberlist_msg_dead", "a member that failed or left"),
     ("consul_serf_member_failed", "a member that failed"),
     ("consul_agent_tls_cert_expiry", "an agent with a certificate"),
@@ -26,13 +26,13 @@ const RARE: &[(&str, &str)] = &[
     ("consul_rpc_cross_dc", "a request for another datacenter"),
 ];
 
-/// Names that begin with `consul_` in a text.
+/// Returns the identifiers in `text` that start with `consul_`.
 fn names(text: &str) -> BTreeSet<String> {
     let word = |character: char| !(character.is_ascii_alphanumeric() || character == '_');
     text.split(word).filter(|name| name.starts_with("consul_")).map(str::to_owned).collect()
 }
 
-/// The expressions of the dashboard, its variables included.
+/// Collects the dashboard's query expressions, including those of its variables.
 fn expressions(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
@@ -63,7 +63,8 @@ fn alert_names() -> BTreeSet<String> {
     found
 }
 
-/// Names in the tables of the page on operations, in the dotted form `consul.raft.apply`.
+/// Returns the metrics that `docs/operations.md` lists as `consul.raft.apply`, in their Prometheus
+/// form.
 fn documented_names() -> BTreeSet<String> {
     let quoted =
         OPERATIONS.split('`').skip(1).step_by(2).filter(|word| word.starts_with("consul.") && !word.contains(' '));
@@ -76,7 +77,7 @@ fn is_rare(name: &str) -> bool {
     RARE.iter().any(|(rare, _)| name.starts_with(rare))
 }
 
-/// The names of all series that an agent exports.
+/// Returns the names of all series that an agent exports.
 fn exported(agent: &TestAgent) -> BTreeSet<String> {
     let answer = agent.get("/v1/agent/metrics?format=prometheus");
     assert_eq!(answer.status, 200, "{}", answer.text());
@@ -122,7 +123,7 @@ fn every_metric_of_the_dashboard_the_alerts_and_the_page_on_operations_is_export
         if missing.is_empty() {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "nobody exports {missing:?}");
+        assert!(start.elapsed() < PATIENCE, "no agent exports {missing:?}");
         std::thread::sleep(Duration::from_millis(200));
     }
 }
@@ -172,7 +173,7 @@ fn access_control_is_counted_where_it_happens() {
         let id = made["ID"].as_str().or(made["AccessorID"].as_str()).expect("an id");
         assert_eq!(server.delete(&format!("/v1/acl/{kind}/{id}")).status, 200, "{kind}");
     }
-    server.send("POST", "/v1/acl/login", r#"{"AuthMethod": "nobody", "BearerToken": "x"}"#);
+    server.send("POST", "/v1/acl/login", r#"{"AuthMethod": "missing", "BearerToken": "x"}"#);
     server.send("POST", "/v1/acl/logout", "");
     let (_, secret) = server.token(r#"agent "c1" { policy = "read" }"#);
     for _ in 0..2 {
@@ -203,7 +204,7 @@ fn the_end_of_the_certificate_is_told_in_seconds() {
     let agent = server().file("tls.hcl", &tls).start();
     let der = files.der();
     let end = tribune::tls::x509::Parsed::of(&der).expect("a certificate").not_after as f64;
-    wait_until("the end of the certificate", || {
+    wait_until("the expiry metric", || {
         let text = agent.get("/v1/agent/metrics?format=prometheus").text();
         let line = text.lines().find_map(|line| line.strip_prefix("consul_agent_tls_cert_expiry "));
         let Some(left) = line.and_then(|value| value.parse::<f64>().ok()) else { return false };

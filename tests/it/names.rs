@@ -1,18 +1,19 @@
-//! Names that users type, in the requests of every command: a name is a name whatever it holds, and none is not all.
+//! User-supplied names in CLI requests: any name is escaped as one path segment, and an empty name
+//! never means "all".
 
 use crate::support::*;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
-/// Somebody who answers every request the same and tells what was asked.
+/// A mock agent that records the request line of every request.
 struct Listener {
     address: String,
     asked: mpsc::Receiver<String>,
 }
 
 impl Listener {
-    /// `answer` is the status line's rest, further headers and the body.
+    /// Starts the server. `respond` maps a request line to the raw HTTP response.
     fn start(answer: fn(&str) -> String) -> Listener {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("an address").to_string();
@@ -32,7 +33,7 @@ impl Listener {
                 let length =
                     lines.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
                 let _ = reader.read_exact(&mut vec![0; length.unwrap_or(0)]);
-                // nobody listens any more once the test is over
+                // The receiver is dropped when the test ends.
                 if tell.send(request.to_owned()).is_err() {
                     return;
                 }
@@ -42,7 +43,7 @@ impl Listener {
         Listener { address, asked }
     }
 
-    /// Runs a command and returns its exit code, its errors and what it asked for.
+    /// Runs a command and returns its exit code, its stderr and the requests that it sent.
     fn asked_by(&self, args: &[&str]) -> (Option<i32>, String, Vec<String>) {
         let output = run_cli(BINARY, args, &[("CONSUL_HTTP_ADDR", &self.address)], b"");
         (output.status.code(), stderr(&output), self.asked.try_iter().collect())
@@ -53,12 +54,12 @@ fn ok(body: &str) -> String {
     format!("HTTP/1.1 200 OK\r\nX-Consul-Index: 1\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-/// Lists that commands look for ids in.
+/// ACL lists in which commands look up ID prefixes.
 const LISTS: [&str; 4] = ["binding-rules", "policies", "roles", "tokens"];
 
 #[test]
 fn a_name_is_one_part_of_a_path_in_every_command() {
-    // `{}` is the name. What is asked before and behind has fixed paths.
+    // `{}` stands for the name. Other requests of these commands have fixed paths.
     let commands = [
         "acl auth-method delete -name={}",
         "acl auth-method read -name={}",
@@ -105,11 +106,11 @@ fn a_name_is_one_part_of_a_path_in_every_command() {
         "watch -type=keyprefix -prefix={}",
         "watch -type=service -service={}",
     ];
-    // the sessions that are made have the name as their id
+    // Created sessions get the name as their ID.
     let listener = Listener::start(|request| match request {
         request if request.starts_with("GET /v1/kv/") || request.starts_with("GET /v1/health/") => ok("[]"),
         request if request.starts_with("PUT /v1/kv/") => ok("false"),
-        // an id may be the beginning of one
+        // An ID may be a prefix, which the command resolves through the list.
         request if LISTS.iter().any(|list| request == format!("GET /v1/acl/{list}")) => {
             ok(r#"[{"ID":"../agent/leave","AccessorID":"../agent/leave","Name":"../agent/leave"}]"#)
         }
@@ -118,7 +119,7 @@ fn a_name_is_one_part_of_a_path_in_every_command() {
     for command in commands {
         let args: Vec<String> = command.split(' ').map(|word| word.replace("{}", "../agent/leave")).collect();
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        // a lock that is not free is asked for again and again
+        // Without a timeout, `lock` would retry forever.
         let patience: &[&str] = if args[0] == "lock" { &["lock", "-timeout=1ms"] } else { &args[..1] };
         let (_, errors, asked) = listener.asked_by(&[patience, &args[1..]].concat());
         let named = asked.iter().any(|request| request.contains("/..%2Fagent%2Fleave"));

@@ -1,9 +1,9 @@
-//! Who is behind a gateway, who calls whom, and what callers with few rights see of that.
+//! Service topology: gateway services, upstreams and downstreams, and how ACLs filter them.
 
 use crate::support::*;
 use serde_json::{Value, json};
 
-/// An instance on a node outside.
+/// Registers a service instance on an external node.
 fn register(agent: &TestAgent, service: Value) {
     agent.put_ok("/v1/catalog/register", json!({"Node": "ext", "Address": "10.0.0.9", "Service": service}).to_string());
 }
@@ -12,7 +12,8 @@ fn write(agent: &TestAgent, entry: Value) {
     assert_eq!(agent.put_ok("/v1/config", entry.to_string()).text(), "true");
 }
 
-/// `web` calls `db`, which leads to `old`; `in` lets callers in to `web`; `out` leads to `bank`.
+/// Builds a topology: `web` calls `db`, which redirects to `old`. The ingress gateway `in` exposes
+/// `web`, and the terminating gateway `out` links `bank`.
 fn furnish(agent: &TestAgent) {
     for name in ["web", "old", "bank", "api"] {
         register(agent, json!({"ID": name, "Service": name, "Port": 80}));
@@ -37,7 +38,7 @@ fn furnish(agent: &TestAgent) {
     );
 }
 
-/// Names with their sources, and whether calls are allowed.
+/// Formats each upstream or downstream as its name, its source and whether calls are allowed.
 fn shown(neighbours: &Value) -> Vec<String> {
     let one = |one: &Value| {
         let text = |name: &str| one[name].as_str().unwrap_or_default().to_owned();
@@ -128,10 +129,10 @@ fn a_change_wakes_who_waits_for_what_is_behind_a_gateway() {
         let (sign, index) = (if target.contains('?') { '&' } else { '?' }, before.index());
         let waiter = {
             let (address, target) = (agent.http_address(), format!("{target}{sign}index={index}&wait=60s"));
-            std::thread::spawn(move || request_within(PATIENCE, &address, "GET", &target, &[], b"").expect("an answer"))
+            std::thread::spawn(move || request_within(PATIENCE, &address, "GET", &target, &[], b"").expect("a response"))
         };
         write(&agent, entry);
-        let after = waiter.join().expect("it ends");
+        let after = waiter.join().expect("completion");
         assert!(after.index() > index && after.text() != before.text(), "{target}: {}", after.text());
     }
 }

@@ -1,4 +1,4 @@
-//! What systemd is told (sd_notify), on a socket of the test's own.
+//! systemd notifications (`sd_notify`), received on a socket that the test owns.
 
 use crate::support::*;
 use nix::sys::signal::Signal::{SIGHUP, SIGTERM};
@@ -15,7 +15,7 @@ struct Listener {
 
 impl Listener {
     fn new() -> Listener {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("a socket");
         socket.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout can be set");
@@ -26,14 +26,14 @@ impl Listener {
         self.path.to_str().expect("a plain path")
     }
 
-    /// The next message, if one comes soon.
+    /// Returns the next message, or `None` after a short timeout.
     fn next(&self) -> Option<String> {
         let mut buffer = [0; 4096];
         let length = self.socket.recv(&mut buffer).ok()?;
         Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
     }
 
-    /// Messages up to the first that `wanted` takes, which is the last of them.
+    /// Returns all messages up to and including the first that matches `predicate`.
     #[track_caller]
     fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let start = Instant::now();
@@ -49,7 +49,7 @@ impl Listener {
         }
     }
 
-    /// What has come so far.
+    /// Returns the messages received so far.
     fn drain(&self) -> Vec<String> {
         std::iter::from_fn(|| self.next()).collect()
     }
@@ -69,9 +69,9 @@ fn a_server_says_when_it_serves_reads_its_configuration_again_and_stops() {
     let mut agent = server().env("NOTIFY_SOCKET", listener.path()).no_wait().start();
     let is_leader = |message: &str| message.starts_with("STATUS=Leader of dc1; 1 of 1 members alive");
     let before = listener.until("READY", is_ready);
-    // ready means that it listens: the first request is answered
+    // Ready means listening, so the first request must succeed.
     assert_eq!(agent.get("/v1/agent/self").status, 200);
-    // a status is said once, and on a busy machine it may overtake the other message
+    // Each status is sent once, and on a busy machine it may arrive before READY.
     if !before.iter().any(|message| is_leader(message)) {
         listener.until("the leader's status", is_leader);
     }
@@ -84,14 +84,14 @@ fn a_server_says_when_it_serves_reads_its_configuration_again_and_stops() {
 
     agent.write_config("broken.hcl", "service {");
     agent.signal(SIGHUP);
-    listener.until("RELOADING of a refused configuration", is_reloading);
-    listener.until("READY after the refusal", is_ready);
-    wait_until("the refusal in the log", || agent.log().contains("Reload config failed"));
+    listener.until("RELOADING of an invalid configuration", is_reloading);
+    listener.until("READY after the failed reload", is_ready);
+    wait_until("the failed reload in the log", || agent.log().contains("Reload config failed"));
 
     agent.signal(SIGTERM);
     listener.until("STOPPING", |message| message == "STOPPING=1\nSTATUS=Stopping");
     agent.wait_exit();
-    assert_eq!(listener.drain(), [""; 0], "the last word is that it stops");
+    assert_eq!(listener.drain(), [""; 0], "STOPPING is the last message");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn an_agent_that_is_told_to_join_is_ready_when_it_has_joined() {
     let tries: Vec<&String> = before.iter().filter(|message| message.contains("STATUS=Joining")).collect();
     assert!(tries.iter().all(|message| message.starts_with("EXTEND_TIMEOUT_USEC=91000000\n")), "{tries:?}");
     assert!(tries.iter().all(|message| message.lines().count() == 2), "{tries:?}");
-    // listens, but is not ready; a reload does not make it so
+    // The agent is listening but not ready, and a reload does not change that.
     client.signal(SIGHUP);
     wait_until("the reload", || client.log().contains("Caught: signal=hangup"));
     let since = listener.until("another failed join", |message| message.contains("STATUS=Joining"));
@@ -127,17 +127,17 @@ fn the_watchdog_hears_of_an_agent_that_lives_and_not_of_one_that_hangs() {
     let agent = dev().env("NOTIFY_SOCKET", listener.path()).env("WATCHDOG_USEC", "600000").start();
     let alive = |message: &str| message == "WATCHDOG=1";
     for _ in 0..3 {
-        listener.until("a sign of life", alive);
+        listener.until("a watchdog ping", alive);
     }
     agent.signal(nix::sys::signal::Signal::SIGSTOP);
     let stat = format!("/proc/{}/stat", agent.child.id());
-    wait_until("the agent to stand still", || {
+    wait_until("the agent to stop", || {
         std::fs::read_to_string(&stat).is_ok_and(|stat| stat.rsplit(')').next().unwrap_or("").trim().starts_with('T'))
     });
     listener.drain();
     assert_eq!(listener.next(), None);
     agent.signal(nix::sys::signal::Signal::SIGCONT);
-    listener.until("a sign of life after going on", alive);
+    listener.until("a watchdog ping after SIGCONT", alive);
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_watchdog_that_waits_for_another_process_hears_nothing() {
 #[test]
 fn scripts_of_an_agent_do_not_inherit_what_systemd_told_it() {
     let listener = Listener::new();
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let script = folder.path().join("check");
     write_script(&script, "#!/bin/sh\nenv\n");
     let hcl = format!(

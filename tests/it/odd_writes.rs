@@ -1,7 +1,8 @@
-//! Odd but valid requests to the endpoints that create, change and remove rows. Whatever the API accepts is the same after a crash, after a
-//! snapshot, and in a new cluster that is given its archive.
+//! Randomized test with unusual but valid writes to every endpoint that changes state. Whatever the
+//! API accepts must be unchanged after a crash, after a snapshot, and after a restore into a new
+//! cluster.
 //!
-//! `TRIBUNE_SEED` chooses other requests.
+//! Set `TRIBUNE_SEED` for a different sequence of requests.
 
 use crate::support::*;
 use rand::rngs::StdRng;
@@ -12,10 +13,10 @@ use std::fs;
 
 const REQUESTS: usize = 400;
 
-/// Deepest nesting of a body.
+/// Maximum nesting depth of a body.
 const DEPTH: usize = 64;
 
-/// Texts that a name, a key or a note may be.
+/// Edge-case strings for names, keys and notes.
 const TEXTS: [&str; 16] = [
     "",
     " ",
@@ -35,7 +36,8 @@ const TEXTS: [&str; 16] = [
     "*",
 ];
 
-/// Endpoints that create rows of each table, and some that remove them, with a plain body. `{}` in a path is a name.
+/// Returns a valid request for each endpoint that creates objects, and for some that delete them.
+/// `{}` in a path stands for a name.
 fn writes() -> Vec<(&'static str, &'static str, Value)> {
     let proxy = json!({ "DestinationServiceName": "web", "Config": { "k": 1, "l": [true, null] }, "Upstreams": [
         { "DestinationName": "db", "LocalBindPort": 9000, "Config": { "k": {} } },
@@ -182,7 +184,7 @@ fn writes() -> Vec<(&'static str, &'static str, Value)> {
 
 struct Odd {
     random: StdRng,
-    /// Names are taken once and again: rows replace each other.
+    /// Counter for generated names. Names repeat, so that objects replace each other.
     number: usize,
 }
 
@@ -193,38 +195,38 @@ impl Odd {
 
     fn text(&mut self) -> String {
         match self.random.random_range(0..10) {
-            // lengths at which an encoding changes, and bounds of metadata
-            0 => "x".repeat(*[31, 32, 63, 64, 128, 129, 255, 256, 512, 513].choose(&mut self.random).expect("some")),
-            1 => "é".repeat(*[127, 128, 32_767, 32_768, 65_536].choose(&mut self.random).expect("some")),
+            // Lengths at which the msgpack encoding changes, and the metadata limits.
+            0 => "x".repeat(*[31, 32, 63, 64, 128, 129, 255, 256, 512, 513].choose(&mut self.random).expect("a non-empty list")),
+            1 => "é".repeat(*[127, 128, 32_767, 32_768, 65_536].choose(&mut self.random).expect("a non-empty list")),
             2 | 3 => {
                 self.number += 1;
                 format!("odd-{}", self.number % 20)
             }
-            _ => (*TEXTS.choose(&mut self.random).expect("some")).to_owned(),
+            _ => (*TEXTS.choose(&mut self.random).expect("a non-empty list")).to_owned(),
         }
     }
 
     fn nested(&mut self) -> Value {
-        let depth = *[1, 16, DEPTH - 8, DEPTH - 4, DEPTH - 3, DEPTH - 2, DEPTH].choose(&mut self.random).expect("some");
+        let depth = *[1, 16, DEPTH - 8, DEPTH - 4, DEPTH - 3, DEPTH - 2, DEPTH].choose(&mut self.random).expect("a non-empty list");
         (0..depth)
             .fold(json!(0.1), |inner, level| if level % 2 == 0 { json!({ "k": inner }) } else { json!([inner, null]) })
     }
 
-    /// A value of the same type, or of none.
+    /// Returns a different value of the same type, or null.
     fn other(&mut self, value: &Value) -> Value {
         match value {
             Value::String(text) if text.ends_with('h') || text.ends_with('s') => json!("87600h"),
             Value::String(_) => json!(self.text()),
             Value::Number(_) => [json!(0), json!(-1), json!(65_535), json!(i64::MAX), json!(1e300)]
                 .choose(&mut self.random)
-                .expect("some")
+                .expect("a non-empty list")
                 .clone(),
             Value::Bool(value) => json!(!value),
             _ => Value::Null,
         }
     }
 
-    /// Changes some places of a body. What stands below `Config` may be anything.
+    /// Mutates random parts of a body. Values under `Config` (`free`) may become any type.
     fn spoil(&mut self, value: &mut Value, free: bool) {
         match value {
             Value::Object(map) => {
@@ -254,7 +256,8 @@ fn escaped(name: &str) -> String {
     name.bytes().map(|byte| format!("%{byte:02x}")).collect()
 }
 
-/// Lists whose rows are removed now and then: the page, the field that names a row, how it is removed.
+/// Lists from which objects are occasionally deleted: list path, ID field, and the method and path
+/// for deletion.
 const REMOVED: [(&str, &str, &str, &str); 9] = [
     ("session/list", "ID", "PUT", "session/destroy"),
     ("query", "ID", "DELETE", "query"),
@@ -267,11 +270,11 @@ const REMOVED: [(&str, &str, &str, &str); 9] = [
     ("connect/intentions", "ID", "DELETE", "connect/intentions"),
 ];
 
-/// Removes a row of one of the lists, whatever its name is.
+/// Deletes a random object from one of the lists, and asserts that its name does not prevent that.
 fn remove_one(agent: &TestAgent, odd: &mut Odd, seed: u64) {
-    let (page, field, method, path) = REMOVED.choose(&mut odd.random).expect("some");
+    let (page, field, method, path) = REMOVED.choose(&mut odd.random).expect("a non-empty list");
     let rows = agent.get(&format!("/v1/{page}")).json();
-    // what came with the cluster, and what later requests refer to, stays
+    // Keep built-in objects and those that later requests refer to.
     let own = agent.get("/v1/acl/token/self").json()["AccessorID"].clone();
     let ours = |row: &&Value| {
         let builtin = row[field].as_str().is_some_and(|id| id.starts_with("00000000-0000-0000-0000-"));
@@ -284,7 +287,7 @@ fn remove_one(agent: &TestAgent, odd: &mut Odd, seed: u64) {
     assert_eq!(answer.status, 200, "seed {seed}: {page} has {name:?}, which cannot be removed: {}", answer.text());
 }
 
-/// Everything that the API shows of the state, page by page.
+/// Returns the whole state as visible through the API, as pairs of path and body.
 fn shown(agent: &TestAgent) -> Vec<(String, String)> {
     let mut pages: Vec<String> = [
         "kv/?recurse",
@@ -325,7 +328,7 @@ fn shown(agent: &TestAgent) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Waits until the API shows the same: a leader looks after its own node for a moment.
+/// Waits until the API shows the expected state. A new leader briefly updates its own node.
 #[track_caller]
 fn assert_shows(agent: &TestAgent, expected: &[(String, String)], when: &str, seed: u64) {
     let start = std::time::Instant::now();
@@ -356,7 +359,7 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
     let mut agent = server().acl().file("paths.hcl", "disable_http_unprintable_char_filter = true").start();
     let plain = writes();
     for (method, target, mut body) in writes() {
-        // what others refer to
+        // Later requests refer to these objects by name.
         if target.starts_with("/v1/acl/policy") || target.starts_with("/v1/acl/auth-method") {
             body["Name"] = json!("plain");
         }
@@ -368,10 +371,10 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
         if number % 8 == 7 {
             remove_one(&agent, &mut odd, seed);
         }
-        let (method, target, body) = plain.choose(&mut odd.random).expect("some");
+        let (method, target, body) = plain.choose(&mut odd.random).expect("a non-empty list");
         let mut body = body.clone();
         odd.spoil(&mut body, false);
-        // many names may be there once only
+        // Many names must be unique.
         if body.get("Name").is_some() && odd.one_in(2) {
             odd.number += 1;
             body["Name"] = json!(format!("odd-{}", odd.number));
@@ -384,7 +387,7 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
     assert!(accepted > REQUESTS / 4, "{accepted} of {REQUESTS} requests were accepted");
     let log = agent.log();
     let unsynced = log.lines().find(|line| line.contains("failed to sync changes"));
-    assert_eq!(unsynced, None, "seed {seed}: the agent took what the servers refuse");
+    assert_eq!(unsynced, None, "seed {seed}: the agent accepted a registration that the servers reject");
 
     let before = shown(&agent);
     agent.kill();
@@ -393,10 +396,10 @@ fn what_the_api_accepts_is_the_same_after_a_crash_a_snapshot_and_a_restore() {
 
     let archive = agent.get("/v1/snapshot").body;
     agent.kill();
-    // the same machine with an empty log: a new cluster
-    fs::remove_dir_all(agent.dir.join("data/raft")).expect("the raft folder");
-    // which says that there was one
-    fs::remove_file(agent.dir.join("data/server_metadata.json")).expect("the mark of the server");
+    // The same machine with an empty Raft log starts a new cluster.
+    fs::remove_dir_all(agent.dir.join("data/raft")).expect("remove the Raft directory");
+    // The metadata file would show that Raft state existed before.
+    fs::remove_file(agent.dir.join("data/server_metadata.json")).expect("remove the server metadata");
     agent.restart();
     agent.put_ok("/v1/snapshot", &archive);
     assert_shows(&agent, &before, "in a new cluster", seed);

@@ -1,4 +1,5 @@
-//! docs/operations.md: what an operator does to a cluster, by the commands of the page, while clients go on.
+//! Runs the operator procedures of `docs/operations.md` with the page's own commands, under client
+//! traffic.
 
 use crate::support::cluster::*;
 use crate::support::page::{Desk, command, commands};
@@ -18,15 +19,15 @@ fn ids(agent: &TestAgent) -> Vec<String> {
     agent.raft_servers().iter().map(|peer| peer["ID"].as_str().unwrap_or("").to_owned()).collect()
 }
 
-/// Registers a service with a check of the agent's own port and one that is told its state; the latter is `warning`.
+/// Registers a service with a TCP check and a TTL check, and sets the TTL check to `warning`.
 fn register(client: &TestAgent) {
     let check = format!(r#"{{"CheckID":"port","TCP":"{}","Interval":"200ms"}}"#, client.http_address());
-    let told = r#"{"CheckID":"told","TTL":"1h"}"#;
+    let told = r#"{"CheckID":"ttl","TTL":"1h"}"#;
     client.put_ok("/v1/agent/service/register", format!(r#"{{"Name":"web","Port":80,"Checks":[{check},{told}]}}"#));
-    client.put_ok("/v1/agent/check/update/told", r#"{"Status":"warning","Output":"so so"}"#);
+    client.put_ok("/v1/agent/check/update/ttl", r#"{"Status":"warning","Output":"so so"}"#);
 }
 
-/// States and outputs of the checks of a node in the catalog, by check.
+/// Returns the ID and status of each check of a node in the catalog, sorted.
 fn checks(agent: &TestAgent, node: &str) -> Vec<(String, String)> {
     let rows = agent.ask_json(&format!("/v1/health/node/{node}"));
     let text = |row: &Value, field: &str| row[field].as_str().unwrap_or("").to_owned();
@@ -36,18 +37,18 @@ fn checks(agent: &TestAgent, node: &str) -> Vec<(String, String)> {
     found
 }
 
-/// All checks of [`register`] as they should be.
+/// Returns the expected result of [`checks`] after [`register`].
 fn registered() -> Vec<(String, String)> {
-    let states = [("port", "passing"), ("serfHealth", "passing"), ("told", "warning")];
+    let states = [("port", "passing"), ("serfHealth", "passing"), ("ttl", "warning")];
     states.map(|(id, state)| (id.to_owned(), state.to_owned())).to_vec()
 }
 
 #[track_caller]
 fn wait_registered(agent: &TestAgent, node: &str) {
-    wait_until(&format!("the checks of {node} as they should be"), || checks(agent, node) == registered());
+    wait_until(&format!("the checks of {node} in the catalog"), || checks(agent, node) == registered());
 }
 
-/// What `autopilot state` must say before the next server has its turn.
+/// Waits until `autopilot state` reports that it is safe to restart the next server.
 #[track_caller]
 fn wait_healthy(desk: &Desk, server: &mut TestAgent) {
     wait_until("a healthy cluster", || {
@@ -93,7 +94,7 @@ fn servers_and_a_client_agent_are_upgraded_while_clients_go_on() {
         traffic.wait_more(10);
     }
     let old = cluster.leader();
-    assert_eq!(old, leader, "followers do not take the leadership along");
+    assert_eq!(old, leader, "restarting followers causes no election");
     down.during("the leader", || {
         desk.run_on(&mut cluster.servers[old], line("tribune operator raft transfer-leader"));
         wait_until("another leader", || cluster.leader_now().is_some_and(|now| now != old));
@@ -106,19 +107,19 @@ fn servers_and_a_client_agent_are_upgraded_while_clients_go_on() {
     for client in &mut clients {
         let before = node_id(client);
         down.during(&client.name.clone(), || desk.run_on(client, line("apt install")));
-        assert_eq!(client.get("/v1/agent/checks").json()["told"]["Status"], "warning");
+        assert_eq!(client.get("/v1/agent/checks").json()["ttl"]["Status"], "warning");
         wait_registered(&cluster.servers[0], &client.name);
         assert_eq!(node_id(client), before);
         let rows = cluster.servers[0].ask_json(&format!("/v1/health/node/{}", client.name));
-        let told = rows.as_array().into_iter().flatten().find(|row| row["CheckID"] == "told").expect("the check");
+        let told = rows.as_array().into_iter().flatten().find(|row| row["CheckID"] == "ttl").expect("the check");
         assert_eq!(told["Output"], "so so");
     }
-    // one that leaves lets go of what it holds, one that does not keeps it
+    // An agent that leaves gracefully loses its sessions, and one that does not keeps them.
     assert_eq!([false, true], [0, 1].map(|number| lives(&cluster.servers[0], &sessions[number])));
     traffic.wait_more(10);
     cluster.wait_voters(3);
 
-    // whoever asks an agent that stays sees no failure, only a wait while the leadership moves
+    // Clients of running agents see no errors, only a delay during the leadership transfer.
     down.explain(&traffic.finish(&Way::plain(&cluster.servers[0])));
 }
 
@@ -127,7 +128,8 @@ fn a_new_server_takes_the_place_of_one_that_leaves() {
     const SECTION: &str = "Replacing one server";
     let mut cluster = cluster_with(3, |builder| builder.hcl("autopilot { server_stabilization_time = \"3s\" }"));
     let client = cluster.start_client("c1");
-    // right after an election health alone decides
+    // Wait out the period right after an election, in which autopilot ignores the stabilization
+    // time.
     std::thread::sleep(std::time::Duration::from_millis(4000));
     let desk = Desk::new();
     let old = cluster.leader();
@@ -163,7 +165,7 @@ fn a_new_server_takes_the_place_of_one_that_leaves() {
     assert!(peers.contains(&new_id) && !peers.contains(&old_id), "{peers:?}");
     wait_until("no node of the old one", || !cluster.servers[leader].lists_node(&old_name));
     traffic.wait_more(10);
-    // it hands its leadership over before it goes
+    // The old leader transfers leadership before it leaves.
     down.explain(&traffic.finish(&Way::plain(&cluster.servers[leader])));
 }
 
@@ -216,7 +218,7 @@ fn client_agents_find_servers_that_moved() {
         wait_registered(&cluster.servers[0], node);
     }
     cluster.servers[0].write("kept", "1");
-    // what every agent remembers is on its disk
+    // Wait until every agent has the other members in its Serf snapshot.
     for agent in cluster.servers.iter().chain([&running, &stopped]) {
         wait_until("all members remembered", || {
             let file = fs::read_to_string(agent.dir.join("data/serf/local.snapshot")).unwrap_or_default();
@@ -236,7 +238,7 @@ fn client_agents_find_servers_that_moved() {
         server.write_config("join.hcl", &format!("retry_join = {}", hcl_list(&new)));
         server.restart_no_wait();
     }
-    // neither knows the new addresses from its own configuration
+    // Neither client has the new addresses in its configuration.
     assert_eq!(running.read("kept").as_deref(), Some("1"));
     stopped.restart_member();
     assert_eq!(stopped.read("kept").as_deref(), Some("1"));
@@ -244,13 +246,13 @@ fn client_agents_find_servers_that_moved() {
     for node in ["c1", "c2"] {
         wait_registered(&cluster.servers[leader], node);
     }
-    // those who kept running first have to give the old addresses up
+    // Agents that stayed up must first drop the old addresses.
     wait_until("the new addresses of all", || {
         let listed = cluster.servers[leader].cli_ok(&["operator", "raft", "list-peers"]);
         new.iter().all(|address| listed.contains(&format!("{address}:8300")))
     });
     for server in &cluster.servers {
-        assert!(!server.log().contains("removing server"), "nobody is taken for dead");
+        assert!(!server.log().contains("removing server"), "no server is removed as dead");
     }
     cluster.wait_alive(5);
     cluster.wait_voters(3);
@@ -267,7 +269,7 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
     }
     let survivors = &mut cluster.servers;
     for server in survivors.iter() {
-        wait_until("refusals of writes", || {
+        wait_until("writes to fail", || {
             let refused = server.put("/v1/kv/refused", "1");
             assert_eq!(refused.status, 500);
             refused.text().contains("No cluster leader")
@@ -294,7 +296,7 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
         desk.run_on(server, &format!("cat > {rest}"));
         assert!(server.dir.join("data/raft/peers.json").exists());
     }
-    // both are needed from now on, so neither is waited for before the other
+    // The new quorum needs both servers, so start them without waiting for either.
     assert!(start.trim_start().starts_with("tribune"));
     for server in survivors.iter_mut() {
         server.restart_no_wait();
@@ -316,18 +318,18 @@ fn several_survivors_of_a_lost_cluster_go_on_with_peers_json() {
     cluster.wait_replicated("kept", "2");
 }
 
-/// A copy of a data directory's file with one byte of its middle changed; the files that hold the log.
+/// Flips one byte in the middle of the Raft log file and returns its path.
 fn damage_log(data: &Path) -> PathBuf {
     let file = data.join("raft/log/db");
     let mut bytes = fs::read(&file).expect("the log");
     let last = bytes.iter().rposition(|byte| *byte != 0).expect("a log with content");
     let middle = last / 2;
     bytes[middle] ^= 0xff;
-    fs::write(&file, bytes).expect("the damaged log");
+    fs::write(&file, bytes).expect("write the corrupt log");
     file
 }
 
-/// It refuses to start and names the file.
+/// Asserts that the agent fails to start and names the corrupt directory.
 #[track_caller]
 fn assert_refuses(agent: &mut TestAgent) {
     let before = agent.log().len();
@@ -336,7 +338,7 @@ fn assert_refuses(agent: &mut TestAgent) {
     let log = agent.log().split_off(before);
     let folder = agent.dir.join("data/raft/log").display().to_string();
     let told = log.lines().find(|line| line.contains(&folder)).unwrap_or_else(|| panic!("the file is named:\n{log}"));
-    assert!(told.contains("damaged") && told.contains("move"), "what it is and what to do: {told}");
+    assert!(told.contains("corrupt") && told.contains("move"), "the error names the cause and the remedy: {told}");
 }
 
 #[test]
@@ -353,14 +355,14 @@ fn a_server_with_a_damaged_directory_joins_anew() {
     assert_refuses(&mut cluster.servers[victim]);
     let desk = Desk::new();
     desk.place("OLD-ID", &old_id);
-    let blocks = commands(PAGE, "A data directory is damaged");
+    let blocks = commands(PAGE, "Corrupt data directory");
     desk.run_on(&mut cluster.servers[victim], blocks[0]);
     let new_id = node_id(&cluster.servers[victim]);
     assert_ne!(old_id, new_id);
     let leader = cluster.leader();
     let address = cluster.servers[leader].http_address();
     let removed = desk.run_with(&[("CONSUL_HTTP_ADDR", &address)], blocks[1]);
-    // autopilot, to whom the old id has no member any more, may be faster
+    // Autopilot may have removed the old ID already, because no member has it any more.
     assert!(removed.as_ref().map_or_else(|error| error.contains("was not found"), |_| true), "{removed:?}");
     cluster.wait_voters(3);
     let leader = &cluster.servers[cluster.leader()];
@@ -381,7 +383,8 @@ fn the_only_server_is_restored_from_the_snapshots_of_its_damaged_directory() {
     let mut server = server.start();
     wait_until("a leader", || server.known_leader().is_some());
     let data = server.dir.join("data");
-    // in two halves: all writes may come between two looks of the server, which then has no reason for a second snapshot
+    // Write in two halves. Otherwise all writes could fall between two snapshot checks and produce
+    // only one snapshot.
     for half in [0..50, 50..100] {
         let count = if half.start == 0 { 1 } else { 2 };
         for number in half {
@@ -396,14 +399,14 @@ fn the_only_server_is_restored_from_the_snapshots_of_its_damaged_directory() {
     damage_log(&data);
     assert_refuses(&mut server);
     let desk = Desk::new();
-    let blocks = commands(PAGE, "A data directory is damaged");
+    let blocks = commands(PAGE, "Corrupt data directory");
     let (start, restore) = blocks[2].split_once("newest=").expect("the newest is looked for");
     desk.run_on(&mut server, start);
     wait_until("a leader", || server.known_leader().is_some());
     let printed = desk.run_on(&mut server, &format!("newest={restore}"));
     assert!(printed.contains("KVS") && printed.contains("Restored snapshot"), "{printed}");
     let keys = server.get("/v1/kv/kept/?keys&consistent").json();
-    // what came after the last snapshot is lost
+    // Writes after the last snapshot are lost.
     let found = keys.as_array().map_or(0, Vec::len);
     assert!((20..=100).contains(&found), "{found}");
     wait_until("its new id in the catalog", || {
@@ -434,7 +437,7 @@ fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
     for server in &mut lost.servers {
         server.kill();
     }
-    // machines of the same names and addresses, with nothing on their disks
+    // New machines with the same names and addresses, and empty disks.
     let addresses = lost.addresses();
     let builders = lost.servers.iter().map(|server| member(&server.name).address(&server.address).server_of(3));
     let starting: Vec<AgentBuilder> =
@@ -456,7 +459,7 @@ fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
         assert_eq!(client.read("kept").as_deref(), Some("1"));
         assert_eq!(node_id(client), *id);
     }
-    // the nodes of the servers are those that run now
+    // The catalog has the node IDs of the new servers.
     for server in &cluster.servers {
         let own = json!(node_id(server));
         wait_until("the new id in the catalog", || {
@@ -464,7 +467,7 @@ fn after_the_loss_of_everything_client_agents_come_back_by_themselves() {
         });
     }
     assert!(cluster.servers[0].lists_node("outside"));
-    // a service that is new travels as well
+    // New registrations are synced too.
     running.put_ok("/v1/agent/service/register", r#"{"Name":"new","Port":81}"#);
     wait_until("the new service", || cluster.servers[1].passing("new").contains("c1"));
 }

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 
 const PAGE: &str = include_str!("../../docs/operations.md");
-const SECTION: &str = "A majority is lost for good";
+const SECTION: &str = "Permanent loss of quorum";
 
 fn peers_file(server: &TestAgent) -> PathBuf {
     server.dir.join("data/raft/peers.json")

@@ -1,4 +1,4 @@
-//! Servers cut off from each other, in a network of their own.
+//! Network partitions between servers, using network namespaces.
 
 use crate::support::cluster::*;
 use crate::support::network::in_own_network;
@@ -6,7 +6,7 @@ use crate::support::*;
 
 #[test]
 fn a_leader_without_its_majority_refuses_and_the_majority_goes_on() {
-    let test = "partitions::a_leader_without_its_majority_refuses_and_the_majority_goes_on";
+    let test = "partitions::isolated_leader_steps_down_and_the_majority_continues";
     in_own_network(test, 3, |network| {
         let cluster = cluster_in(network);
         cluster.servers[0].write("kept", "1");
@@ -18,7 +18,7 @@ fn a_leader_without_its_majority_refuses_and_the_majority_goes_on() {
         let new = wait_for("a leader of the majority", || cluster.leader_now().filter(|leader| *leader != old));
         other.write("kept", "2");
         assert_eq!(cluster.servers[new].read("kept").as_deref(), Some("2"));
-        wait_until("the lonely server knows that it leads nobody", || lonely.known_leader().is_none());
+        wait_until("the isolated leader to step down", || lonely.known_leader().is_none());
         let refused = lonely.put("/v1/kv/lost", "1");
         assert_eq!((refused.status, refused.text().trim()), (500, "No cluster leader"));
         let refused = lonely.get("/v1/kv/kept?consistent");
@@ -42,12 +42,12 @@ fn a_leader_without_its_majority_refuses_and_the_majority_goes_on() {
 
 #[test]
 fn a_write_that_a_cut_off_leader_took_is_not_acknowledged() {
-    let test = "partitions::a_write_that_a_cut_off_leader_took_is_not_acknowledged";
+    let test = "partitions::write_to_an_isolated_leader_is_not_acknowledged";
     in_own_network(test, 3, |network| {
         let cluster = cluster_in(network);
         let old = cluster.leader();
         network.isolate(&[old]);
-        // it still believes that it leads
+        // The old leader has not noticed the partition yet.
         let answer = cluster.servers[old].put("/v1/kv/doubtful", "1");
         assert_eq!(answer.status, 500, "{}", answer.text());
         let new = wait_for("a leader of the majority", || cluster.leader_now().filter(|leader| *leader != old));
@@ -59,7 +59,7 @@ fn a_write_that_a_cut_off_leader_took_is_not_acknowledged() {
 
 #[test]
 fn the_smaller_side_of_five_waits_and_comes_back() {
-    let test = "partitions::the_smaller_side_of_five_waits_and_comes_back";
+    let test = "partitions::minority_of_five_rejects_writes_and_catches_up";
     in_own_network(test, 5, |network| {
         let cluster = cluster_in(network);
         let leader = cluster.leader();
@@ -67,7 +67,7 @@ fn the_smaller_side_of_five_waits_and_comes_back() {
         network.isolate(&island);
         let small = &cluster.servers[island[0]];
         wait_until("no leader on the island", || small.known_leader().is_none());
-        // islanders see each other
+        // The isolated servers still see each other.
         small.wait_member(&cluster.servers[island[1]].name, "alive");
         small.wait_member(&cluster.servers[leader].name, "failed");
         assert_eq!(small.put("/v1/kv/key", "1").status, 500);

@@ -1,5 +1,5 @@
-//! Traffic between clusters that are peers, each scenario with the built-in proxy and with Envoy. Both clusters have a datacenter of the same
-//! name and services of the same names: only the trust domains tell who somebody is.
+//! Traffic between peered clusters, with both the built-in proxy and Envoy. The clusters have the
+//! same datacenter and service names, so only the trust domain distinguishes callers.
 
 use crate::mesh_traffic::{Start, gateway, scenarios, talks};
 use crate::peering::{consul_with_peers, establish, exports, token};
@@ -11,27 +11,27 @@ use serde_json::{Value, json};
 use tribune::tls::{Alpn, Clients, Identity, Roots};
 
 scenarios! {
-    a_peer_reaches_what_is_exported_to_it_and_nothing_else,
-    a_peer_stands_in_while_no_instance_is_healthy,
-    callers_of_a_peer_are_told_from_those_of_the_same_name_here,
-    requests_of_a_peer_are_looked_into,
+    failover_to_a_peer_applies_while_no_instance_is_healthy,
+    intentions_distinguish_peer_callers_from_local_ones,
+    l7_intentions_apply_to_peer_callers,
+    peer_reaches_only_exported_services,
 }
 
-/// Two clusters, the first of which lets the other one use these services.
+/// Starts two peered clusters. The first exports these services to the second.
 pub fn peers(exported: &[&str]) -> [TestAgent; 2] {
     let [west, east] = [dev().start(), dev().start()];
     join(&west, &east, exported);
     [west, east]
 }
 
-/// Makes two clusters peers, `west` and `east`, of which the first lets the other one use these services.
+/// Peers `west` with `east`, and exports these services from `west`.
 fn join(west: &TestAgent, east: &TestAgent, exported: &[&str]) {
     exports(west, exported, "east");
     let token = token(west, "east");
     wait_until("the peering", || establish(east, "west", &token).status == 200);
 }
 
-/// `web` with an upstream at port 5432 of the agent's address: `db` of the peer `west`.
+/// Returns `web` with an upstream for `db` in the peer `west`, on port 5432 of the agent's address.
 fn web(agent: &TestAgent) -> Service {
     let upstream = json!({ "DestinationName": "db", "DestinationPeer": "west", "LocalBindAddress": agent.address, "LocalBindPort": 5432 });
     let check = json!({ "CheckID": "web-up", "Name": "up", "TTL": "1h", "Status": "passing" });
@@ -43,7 +43,7 @@ fn write(agent: &TestAgent, entry: Value) {
     agent.put_ok("/v1/config", entry.to_string());
 }
 
-fn callers_of_a_peer_are_told_from_those_of_the_same_name_here(proxy: Start) {
+fn intentions_distinguish_peer_callers_from_local_ones(proxy: Start) {
     let [west, east] = peers(&["db"]);
     service(&west, "db", parrot("db")).register(&west);
     service(&west, "web", 1).uses(&west, "db", 5432).register(&west);
@@ -70,13 +70,13 @@ fn callers_of_a_peer_are_told_from_those_of_the_same_name_here(proxy: Start) {
         wait_until(&what, || [talks(&here), talks(&there)] == expected);
     }
     assert_eq!(west.delete("/v1/config/service-intentions/db").status, 200);
-    wait_until("everybody again", || talks(&here) && talks(&there));
+    wait_until("both callers to be allowed again", || talks(&here) && talks(&there));
     exports(&west, &["other"], "east");
-    wait_until("what is no longer exported", || !talks(&there));
+    wait_until("the unexported service to be unreachable", || !talks(&there));
     assert!(talks(&here));
 }
 
-fn requests_of_a_peer_are_looked_into(proxy: Start) {
+fn l7_intentions_apply_to_peer_callers(proxy: Start) {
     let [west, east] = peers(&["db"]);
     write(&west, json!({ "Kind": "service-defaults", "Name": "db", "Protocol": "http" }));
     let permissions = [("deny", "/public/not"), ("allow", "/public"), ("deny", "/secret")]
@@ -91,14 +91,15 @@ fn requests_of_a_peer_are_looked_into(proxy: Start) {
     let _gateway = gateway(&west, proxy, "mesh", "mesh-gateway");
     let address = format!("{}:5432", east.address);
     let ask = |path: &str| request(&address, "GET", path, &[], b"").map_or(0, |answer| answer.status);
-    // the policy is to allow what no rule is about: that of all callers in `west` is not about those of `east`
+    // Requests that match no permission are allowed by default. The local wildcard deny does not
+    // cover callers from `east`.
     let cases = [("/public/a", 200), ("/public/not", 403), ("/secret", 403), ("/", 200)];
     for (path, status) in cases {
         wait_until(&format!("{status} for {path}"), || ask(path) == status);
     }
 }
 
-fn a_peer_stands_in_while_no_instance_is_healthy(proxy: Start) {
+fn failover_to_a_peer_applies_while_no_instance_is_healthy(proxy: Start) {
     let [west, east] = peers(&["db"]);
     service(&west, "db", parrot("far")).register(&west);
     service(&east, "db", parrot("near")).register(&east);
@@ -124,7 +125,8 @@ fn a_peer_stands_in_while_no_instance_is_healthy(proxy: Start) {
     reaches(&db, "far");
 }
 
-/// Who greets a program that dials the gateway of a cluster with some certificate, and asks for a name.
+/// Connects to a cluster's mesh gateway with this certificate and SNI, and returns the greeting of
+/// the service that it reaches.
 fn greets(gateway: &TestAgent, identity: &Identity, name: &str) -> Option<String> {
     let config = Clients::new(Roots::System, Some(identity.clone())).get(true, Alpn::Nothing).expect("a client");
     let mut greeting = [0; 64];
@@ -133,7 +135,7 @@ fn greets(gateway: &TestAgent, identity: &Identity, name: &str) -> Option<String
     Some(String::from_utf8_lossy(&greeting[..length]).trim().to_owned()).filter(|greeting| !greeting.is_empty())
 }
 
-fn a_peer_reaches_what_is_exported_to_it_and_nothing_else(proxy: Start) {
+fn peer_reaches_only_exported_services(proxy: Start) {
     let [west, east] = peers(&["db"]);
     for name in ["db", "secret"] {
         service(&west, name, parrot(name)).register(&west);
@@ -142,7 +144,7 @@ fn a_peer_reaches_what_is_exported_to_it_and_nothing_else(proxy: Start) {
     let _gateway = gateway(&west, proxy, "mesh", "mesh-gateway");
     let certificate = |agent: &TestAgent| {
         let leaf = agent.get("/v1/agent/connect/ca/leaf/web").json();
-        let [chain, key] = ["CertPEM", "PrivateKeyPEM"].map(|name| leaf[name].as_str().expect("a text").to_owned());
+        let [chain, key] = ["CertPEM", "PrivateKeyPEM"].map(|name| leaf[name].as_str().expect("a string").to_owned());
         tribune::tls::pem::identity_of(chain.as_bytes(), key.as_bytes()).expect("an identity")
     };
     let (own, foreign) = (certificate(&west), certificate(&east));
@@ -151,7 +153,7 @@ fn a_peer_reaches_what_is_exported_to_it_and_nothing_else(proxy: Start) {
     wait_until("db", || {
         greets(&west, &foreign, &format!("db.default.default.east.external.{domain}")).as_deref() == Some("db")
     });
-    wait_until("who is of the same cluster", || greets(&west, &own, &secret).as_deref() == Some("secret"));
+    wait_until("a local caller to reach the service", || greets(&west, &own, &secret).as_deref() == Some("secret"));
     for name in [secret, format!("secret.default.default.east.external.{domain}"), format!("x.{domain}")] {
         assert_eq!(greets(&west, &foreign, &name), None, "{name}");
     }
@@ -169,7 +171,7 @@ fn services_of_a_cluster_of_consul_are_called_and_call() {
     let start = |ours: bool| if ours { dev().start() } else { AgentBuilder::new(&consul, true).start() };
     for ours_is_called in [true, false] {
         let [west, east] = [start(ours_is_called), start(!ours_is_called)];
-        // beside an agent of Consul the built-in proxy knows no peers
+        // The built-in proxy does not support peering when it runs against a Consul agent.
         let [called, calls]: [Start; 2] =
             if ours_is_called { [connect_proxy, connect_envoy] } else { [connect_envoy, connect_proxy] };
         join(&west, &east, &["db"]);
@@ -181,9 +183,9 @@ fn services_of_a_cluster_of_consul_are_called_and_call() {
         reaches(&db, "db");
         let source = |name: &str, peer: &str| json!({ "Name": name, "Peer": peer, "Action": "deny" });
         write(&west, json!({ "Kind": "service-intentions", "Name": "db", "Sources": [source("web", "east")] }));
-        wait_until("the peer is refused", || !talks(&db));
+        wait_until("the peer to be denied", || !talks(&db));
         write(&west, json!({ "Kind": "service-intentions", "Name": "db", "Sources": [source("web", "")] }));
-        wait_until("the rule is about others", || talks(&db));
+        wait_until("a local deny to leave the peer allowed", || talks(&db));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Two clusters that use services of each other (`docs/mesh.md`), and strangers who would like to.
+//! Cluster peering (`docs/mesh-peering.md`): the lifecycle of a peering, and untrusted or malicious peers.
 
 use crate::limits::counting;
 use crate::support::*;
@@ -12,12 +12,12 @@ use tribune_peering::TrustBundle;
 use tribune_rpc::peerstream::messages::{Open, Payload, ReplicationMessage, Request, Resource, Response, Topic};
 use tribune_rpc::peerstream::{Outgoing, PeerClient, PeerReason};
 
-/// A cluster of one server in a datacenter.
+/// Starts a single-server cluster in a datacenter.
 fn cluster(datacenter: &str) -> TestAgent {
     server().arg(format!("-datacenter={datacenter}")).start()
 }
 
-/// Lets a peer use these services and no others.
+/// Exports exactly these services to a peer.
 pub fn exports(agent: &TestAgent, services: &[&str], peer: &str) {
     let services: Vec<Value> =
         services.iter().map(|name| json!({"Name": name, "Consumers": [{"Peer": peer}]})).collect();
@@ -25,7 +25,7 @@ pub fn exports(agent: &TestAgent, services: &[&str], peer: &str) {
     agent.put_ok("/v1/config", entry.to_string());
 }
 
-/// On a node of its own, which no agent has a say in.
+/// Registers a service on its own external node, which anti-entropy does not touch.
 fn register(agent: &TestAgent, service: &str, address: &str, status: &str) {
     let body = json!({
         "Node": format!("{service}-box"), "Address": address,
@@ -35,16 +35,16 @@ fn register(agent: &TestAgent, service: &str, address: &str, status: &str) {
     agent.put_ok("/v1/catalog/register", body.to_string());
 }
 
-/// The token of a cluster for a peer.
+/// Generates a peering token for a peer.
 pub fn token(agent: &TestAgent, peer: &str) -> String {
-    // the authority is made after the first election
+    // Retry, because the CA is initialized after the first election.
     wait_for("a token", || {
         let made = agent.cli(&["peering", "generate-token", &format!("-name={peer}")]);
         made.status.success().then(|| stdout(&made).trim().to_owned())
     })
 }
 
-/// Uses the token of another cluster.
+/// Establishes a peering with another cluster's token.
 pub fn establish(agent: &TestAgent, peer: &str, token: &str) -> crate::support::Response {
     let body = json!({"PeerName": peer, "PeeringToken": token});
     agent.send("POST", "/v1/peering/establish", body.to_string())
@@ -55,7 +55,7 @@ fn state(agent: &TestAgent, peer: &str) -> Option<String> {
     (answer.status == 200).then(|| answer.json()["State"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Names and statuses of the instances of a service of a peer.
+/// Returns the address and status of each instance of an imported service.
 fn imported(agent: &TestAgent, peer: &str, service: &str) -> Vec<(String, String)> {
     let rows = agent.get(&format!("/v1/health/service/{service}?peer={peer}")).json();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -89,7 +89,7 @@ fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
     let names = east.get("/v1/catalog/services").json();
     assert!(names["web"].is_array() && names["secret"].is_null());
 
-    // who looks at nodes sees those of both, and whose they are
+    // The UI's node list has both local and imported nodes, with their peer name.
     let nodes = east.get("/v1/internal/ui/nodes").json();
     let name =
         |node: &Value| [&node["Node"], &node["PeerName"]].map(|name| name.as_str().unwrap_or_default().to_owned());
@@ -100,14 +100,14 @@ fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
     let node = east.get("/v1/internal/ui/node/web-box?peer=west").json();
     assert_eq!((&node["Address"], &node["Services"][0]["Service"]), (&json!("10.1.0.1"), &json!("web")));
 
-    // what changes is told
+    // Changes are streamed to the peer.
     let index = east.get("/v1/health/service/web?peer=west").index();
     register(&west, "web", "10.1.0.1", "critical");
     let changed = east.get(&format!("/v1/health/service/web?peer=west&index={index}&wait=30s")).json();
     assert_eq!(changed[0]["Checks"][0]["Status"], "critical");
     register(&west, "web", "10.1.0.1", "passing");
 
-    // by DNS too
+    // Imported services resolve in DNS.
     let address = |name: &str| -> Vec<String> {
         crate::dns::ask(&east, name, RecordType::A).answers.iter().map(|record| record.data.to_string()).collect()
     };
@@ -119,7 +119,7 @@ fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
     assert_eq!(line, ["west", "ACTIVE", "1", "1"], "{list}");
     assert_eq!(stdout(&west.cli(&["peering", "exported-services", "-name=east"])), "web\n");
 
-    // a server that starts again finds what it had, and the way back
+    // A restarted server still has the imports, and reconnects.
     east.restart();
     assert_eq!(imported(&east, "west", "web"), one("10.1.0.1", "passing"));
     wait_until("the connection", || state(&east, "west").as_deref() == Some("ACTIVE"));
@@ -128,17 +128,17 @@ fn clusters_use_services_of_each_other_as_long_as_both_want_it() {
         imported(&east, "west", "web").is_empty() && imported(&east, "west", "secret") == one("10.1.0.2", "passing")
     });
 
-    // the end of it reaches the other side
+    // Deletion terminates the peering on the other side.
     let ended = west.cli(&["peering", "delete", "-name=east"]);
     assert_eq!(stdout(&ended), "Successfully submitted peering connection, east, for deletion\n");
     let mistyped = west.cli(&["peering", "delete", "-name=esat"]);
     assert_eq!(stdout(&mistyped), "There is no peering with the name esat.\n");
     let mistyped = west.cli(&["services", "export", "-name=web", "-consumer-peers=esat"]);
     assert_eq!(stderr(&mistyped), "WARNING: there is no peering with the name \"esat\" yet\n");
-    wait_until("the end", || state(&east, "west").as_deref() == Some("TERMINATED"));
+    wait_until("termination", || state(&east, "west").as_deref() == Some("TERMINATED"));
     assert_eq!(state(&west, "east"), None);
-    wait_until("the end of what was imported", || imported(&west, "east", "db").is_empty());
-    assert!(imported(&east, "west", "secret").is_empty(), "what came from there is gone");
+    wait_until("the imports to be removed", || imported(&west, "east", "db").is_empty());
+    assert!(imported(&east, "west", "secret").is_empty(), "the imports are removed");
     assert_eq!(east.get("/v1/health/service/web").json()[0]["Service"]["Address"], "10.2.0.1");
     assert_eq!(east.delete("/v1/peering/west").status, 200);
     wait_until("the removal", || state(&east, "west").is_none());
@@ -152,7 +152,7 @@ fn a_token_is_good_for_one_cluster_and_one_use() {
     let refused = "a new peering token must be generated: invalid peering establishment secret";
     let answer = establish(&east, "west", &first);
     assert_eq!((answer.status, answer.text().as_str()), (403, refused), "a later token has replaced it");
-    assert_eq!(state(&east, "west"), None, "a refusal leaves nothing behind");
+    assert_eq!(state(&east, "west"), None, "a rejection leaves no peering behind");
     assert_eq!(establish(&east, "west", &second).status, 200);
     let answer = establish(&east, "again", &second);
     assert_eq!((answer.status, answer.text().as_str()), (403, refused));
@@ -163,12 +163,13 @@ fn a_token_is_good_for_one_cluster_and_one_use() {
     assert!(answer.text().contains("there is already an established peering"), "{}", answer.text());
 }
 
-/// Messages, and then nothing more on a stream that stays open.
+/// Returns a stream that sends these messages and then stays open.
 pub fn outgoing(messages: Vec<ReplicationMessage>) -> Outgoing {
     futures::stream::iter(messages).chain(futures::stream::pending()).boxed()
 }
 
-/// What a token says, and a connection to the server that made it.
+/// Generates a peering token and returns its decoded contents with a raw client connected to the
+/// issuing server.
 pub fn stranger(runtime: &tokio::runtime::Runtime, agent: &TestAgent, peer: &str) -> (Value, PeerClient) {
     use base64::Engine;
     let text = base64::engine::general_purpose::STANDARD.decode(token(agent, peer)).expect("base64");
@@ -188,26 +189,26 @@ fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
     register(&agent, "secret", "10.1.0.2", "passing");
     exports(&agent, &["web"], "other");
     let (token, mut client) = stranger(&runtime, &agent, "evil");
-    let text = |name: &str| token[name].as_str().expect("a text").to_owned();
+    let text = |name: &str| token[name].as_str().expect("a string").to_owned();
     let id = text("PeerID");
     let open = |secret: &str| Payload::Open(Open { peer_id: id.clone(), stream_secret: secret.into(), remote: None });
     let refusal = |client: &mut PeerClient, first: Payload| {
         let sent = outgoing(vec![first.into()]);
-        runtime.block_on(client.stream(sent)).err().expect("refused").reason
+        runtime.block_on(client.stream(sent)).err().expect("rejected").reason
     };
-    // the secret of the token opens no stream, and neither does none
+    // Neither the establishment secret nor an empty secret opens a stream.
     assert_eq!(refusal(&mut client, open(&text("EstablishmentSecret"))), PeerReason::Denied);
     assert_eq!(refusal(&mut client, open("")), PeerReason::Denied);
     assert_eq!(refusal(&mut client, Payload::Heartbeat(Default::default())), PeerReason::Invalid);
-    let unknown = Payload::Open(Open { peer_id: "nobody".into(), ..Open::default() });
+    let unknown = Payload::Open(Open { peer_id: "unknown".into(), ..Open::default() });
     assert_eq!(refusal(&mut client, unknown), PeerReason::Invalid);
     let wrong = runtime.block_on(client.exchange(&id, "11111111-1111-1111-1111-111111111111"));
-    assert_eq!(wrong.expect_err("refused").reason, PeerReason::Denied);
+    assert_eq!(wrong.expect_err("rejected").reason, PeerReason::Denied);
     let long = runtime.block_on(client.exchange(&id, &"x".repeat(300)));
-    assert_eq!(long.expect_err("refused").reason, PeerReason::Invalid);
+    assert_eq!(long.expect_err("rejected").reason, PeerReason::Invalid);
     let secret = runtime.block_on(client.exchange(&id, &text("EstablishmentSecret"))).expect("the right one");
 
-    // an accepted peer sends what it should not
+    // An authenticated peer sends invalid resources.
     let resource = |nonce: u64, id: &str, resource: &Resource| {
         ReplicationMessage::from(Payload::Response(Response::new(nonce, resource.topic(), id, resource.encode())))
     };
@@ -218,7 +219,7 @@ fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
         (row.node, row.service) = (node.into(), own.into());
         row
     };
-    // the trust domain of the cluster itself, under the roots of another
+    // A trust bundle that claims this cluster's own trust domain.
     let domain = agent.get("/v1/connect/ca/roots").json()["TrustDomain"].as_str().expect("a domain").to_owned();
     let root_pems = serde_json::from_value(token["CA"].clone()).expect("roots");
     let roots = Resource::Roots(TrustBundle { trust_domain: domain, root_pems, ..TrustBundle::default() });
@@ -237,7 +238,7 @@ fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
         let (mut answers, mut seen) = (std::collections::BTreeMap::new(), Vec::new());
         while answers.len() < 5 {
             let message = tokio::time::timeout(Duration::from_secs(30), incoming.next()).await.expect("in time");
-            match message.expect("more").expect("a message").payload {
+            match message.expect("another message").expect("a message").payload {
                 Some(Payload::Request(request)) if !request.nonce.is_empty() => {
                     answers.insert(request.nonce.clone(), request.error.map(|error| error.message));
                 }
@@ -252,10 +253,10 @@ fn a_peer_with_bad_intentions_reaches_nothing_but_its_own_catalog() {
     assert!(answers.1.iter().all(|resource| *resource == Resource::Services(Vec::new())), "{:?}", answers.1);
     assert_eq!(imported(&agent, "evil", "web").len(), 1);
     let own = agent.get("/v1/catalog/node/web-box").json();
-    assert_eq!(own["Node"]["Address"], "10.1.0.1", "the node of this cluster is another one");
+    assert_eq!(own["Node"]["Address"], "10.1.0.1", "the local node of the same name is unchanged");
     assert_eq!(agent.get("/v1/health/service/web").json()[0]["Service"]["Address"], "10.1.0.1");
 
-    // a message beyond all measure ends the connection
+    // An oversized message ends the stream.
     let large = resource(1, "x", &Resource::Addresses(vec!["x".repeat(9 << 20)]));
     runtime.block_on(async {
         let mut incoming = client.stream(outgoing(vec![open(&secret).into(), large])).await.expect("a stream");
@@ -270,11 +271,11 @@ fn there_is_a_largest_number_of_peerings() {
         let body = json!({"PeerName": format!("peer-{number}")}).to_string();
         agent.send("POST", "/v1/peering/token", body)
     };
-    wait_until("the authority", || make(0).status == 200);
+    wait_until("the CA", || make(0).status == 200);
     assert!((1..256).all(|number| make(number).status == 200));
     let refused = make(256);
-    assert_eq!((refused.status, refused.text().as_str()), (500, "there are 256 peerings, and no more can be made"));
-    assert_eq!(make(255).status, 200, "a known one gets another token");
+    assert_eq!((refused.status, refused.text().as_str()), (500, "cannot create more than 256 peerings"));
+    assert_eq!(make(255).status, 200, "an existing peering can get a new token");
 }
 
 #[test]
@@ -285,7 +286,7 @@ fn who_says_nothing_to_the_port_for_peers_is_sent_away() {
     assert!(matches!(stream.read(&mut [0]), Ok(0)));
 }
 
-/// A real Consul that knows peers, when the environment names one.
+/// Returns the path of Consul if `CONSUL_BIN` is set and supports peering.
 pub fn consul_with_peers() -> Option<String> {
     let binary = reference_binary()?;
     let help = std::process::Command::new(&binary).args(["peering", "-h"]).output().expect("a program");
@@ -314,7 +315,7 @@ fn a_cluster_of_consul_can_be_the_peer_whoever_dials() {
             true => (&ours, "theirs", wait_for("a token", || make(&theirs, "ours"))),
             false => (&theirs, "ours", wait_for("a token", || make(&ours, "theirs"))),
         };
-        // Consul gives tokens a moment before its port knows the name in them
+        // Consul issues tokens shortly before its port serves the server name in them.
         wait_until("the peering", || establish(dialer, peer, &token).status == 200);
         wait_until("their service", || imported(&ours, "theirs", "db") == one("10.2.0.1", "warning"));
         wait_until("our service", || imported(&theirs, "ours", "web") == one("10.1.0.1", "passing"));
@@ -324,7 +325,7 @@ fn a_cluster_of_consul_can_be_the_peer_whoever_dials() {
             wait_until("both to be active", || state(agent, peer).as_deref() == Some("ACTIVE"));
         }
         assert_eq!(theirs.delete("/v1/peering/ours").status, 200);
-        wait_until("the end", || state(&ours, "theirs").as_deref() == Some("TERMINATED"));
+        wait_until("termination", || state(&ours, "theirs").as_deref() == Some("TERMINATED"));
         assert!(imported(&ours, "theirs", "db").is_empty());
     }
 }

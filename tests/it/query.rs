@@ -1,4 +1,5 @@
-//! Prepared queries over HTTP and DNS: definitions, templates, health, failover between places.
+//! Prepared queries over HTTP and DNS: definitions, templates, health filtering and datacenter
+//! failover.
 
 use crate::support::*;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
@@ -13,7 +14,7 @@ fn create(agent: &TestAgent, definition: &str) -> String {
     answer.json()["ID"].as_str().expect("an id").to_owned()
 }
 
-/// Three instances of `web`: n1 passing and tagged v1, n2 in warning, n3 critical.
+/// Registers three instances of `web`: n1 passing and tagged v1, n2 warning, n3 critical.
 fn with_web(agent: &TestAgent) {
     for (node, address, status, tag) in
         [("n1", "10.0.0.1", "passing", "v1"), ("n2", "10.0.0.2", "warning", "v2"), ("n3", "10.0.0.3", "critical", "v1")]
@@ -27,7 +28,7 @@ fn with_web(agent: &TestAgent) {
     }
 }
 
-/// Nodes of the instances that a query finds, sorted.
+/// Executes a query and returns the sorted node names of its results.
 #[track_caller]
 fn found(agent: &TestAgent, target: &str) -> Vec<String> {
     let answer = agent.get(target);
@@ -47,7 +48,7 @@ fn question(name: &str, kind: RecordType) -> Message {
 
 #[track_caller]
 fn ask(agent: &TestAgent, question: &Message) -> Message {
-    let bytes = agent.dns_udp(&question.to_vec().expect("a packet")).expect("an answer");
+    let bytes = agent.dns_udp(&question.to_vec().expect("a packet")).expect("a response");
     Message::from_vec(&bytes).expect("a DNS message")
 }
 
@@ -88,7 +89,7 @@ fn a_blocking_read_of_a_query_wakes_when_it_changes() {
     let index = agent.get("/v1/query").index();
     let target = format!("/v1/query/{id}?index={index}&wait=60s");
     let address = agent.http_address();
-    let waiting = std::thread::spawn(move || request(&address, "GET", &target, &[], &[]).expect("an answer"));
+    let waiting = std::thread::spawn(move || request(&address, "GET", &target, &[], &[]).expect("a response"));
     // All queries share one index, so a read that arrived after the next write would not block.
     agent.wait_for_blocked_query();
     create(&agent, r#"{"Name":"other","Service":{"Service":"web"}}"#);
@@ -102,7 +103,7 @@ fn a_blocking_read_of_a_query_wakes_when_it_changes() {
 fn instances_are_chosen_by_health_tags_metadata_and_number() {
     let agent = dev().start();
     with_web(&agent);
-    // What the query asks of the service, and what it finds.
+    // (extra fields of the query's `Service`, expected nodes)
     let cases: [(&str, &[&str]); 10] = [
         ("", &["n1", "n2"]),
         (r#","OnlyPassing":true"#, &["n1"]),
@@ -122,7 +123,7 @@ fn instances_are_chosen_by_health_tags_metadata_and_number() {
     assert_eq!(found(&agent, "/v1/query/q0/execute?limit=1").len(), 1);
     assert_eq!(found(&agent, "/v1/query/q0/execute?connect=true").len(), 0);
     let near = agent.get("/v1/query/q0/execute?near=n2").json();
-    assert_eq!(near["Nodes"][0]["Node"]["Node"], "n2", "the asking node comes first");
+    assert_eq!(near["Nodes"][0]["Node"]["Node"], "n2", "the `near` node comes first");
     let by_address = agent.send_with("GET", "/v1/query/q0/execute?near=_ip", &[("X-Forwarded-For", "10.0.0.2, x")], "");
     assert_eq!(by_address.json()["Nodes"][0]["Node"]["Node"], "n2");
 }
@@ -241,7 +242,7 @@ fn a_client_subnet_stands_for_the_client() {
         Some(EdnsOption::Subnet(subnet)) => Some(subnet.scope_prefix()),
         _ => None,
     };
-    assert_eq!(scope(&answer), Some(32), "such an answer is for this subnet only");
+    assert_eq!(scope(&answer), Some(32), "the response is scoped to this subnet");
     let name = Name::from_ascii("web.service.consul.").expect("a name");
     asked.queries = vec![Query::query(name, RecordType::A)];
     assert_eq!(scope(&ask(&agent, &asked)), Some(0));

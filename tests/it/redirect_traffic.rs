@@ -1,4 +1,5 @@
-//! `connect redirect-traffic` and a transparent proxy, in a network of their own: a program dials a virtual address and reaches the service.
+//! `connect redirect-traffic` and transparent proxy mode, in a network namespace: an application
+//! dials a virtual IP and reaches the service.
 
 use crate::support::mesh::*;
 use crate::support::network::{Network, in_own_network};
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// The user of the proxy; the test is root.
+/// The UID of the proxy. The test itself runs as root.
 const PROXY_UID: u32 = 1234;
 
 #[test]
@@ -18,7 +19,7 @@ fn programs_reach_services_by_their_virtual_addresses() {
         println!("skipped: iptables is not installed");
         return;
     }
-    in_own_network("redirect_traffic::programs_reach_services_by_their_virtual_addresses", 0, |_| transparent());
+    in_own_network("redirect_traffic::transparent_proxy_routes_virtual_ips", 0, |_| transparent());
 }
 
 fn transparent() {
@@ -36,16 +37,16 @@ fn transparent() {
     assert!(route.success());
     let uid = PROXY_UID.to_string();
     let args = ["connect", "redirect-traffic", "-proxy-uid", &uid, "-proxy-id", "web-sidecar-proxy"];
-    // the agents of a test are not at 127.0.0.1
+    // Test agents listen on loopback addresses other than 127.0.0.1.
     let args = [&args[..], &["-exclude-outbound-cidr", "127.0.0.0/8"]].concat();
     for _ in 0..2 {
         let output = agent.cli(&args);
         assert_eq!(stdout(&output), "Successfully applied traffic redirection rules\n", "{}", stderr(&output));
     }
     let rules = Command::new("iptables").args(["-t", "nat", "-S", "OUTPUT"]).output().expect("iptables runs");
-    assert_eq!(stdout(&rules).matches("CONSUL_PROXY_OUTPUT").count(), 1, "applied twice is applied once");
+    assert_eq!(stdout(&rules).matches("CONSUL_PROXY_OUTPUT").count(), 1, "applying the rules is idempotent");
     let chain = agent.get("/v1/discovery-chain/db").json();
-    let address = chain["Chain"]["AutoVirtualIPs"][0].as_str().expect("a virtual address").to_owned();
+    let address = chain["Chain"]["AutoVirtualIPs"][0].as_str().expect("a virtual IP").to_owned();
     let stream = reaches(&format!("{address}:5432"), "db");
     decide(&agent, "web", "db", "deny");
     ends(stream);
@@ -59,7 +60,7 @@ fn programs_reach_services_of_a_peer_by_their_virtual_addresses() {
         println!("skipped: iptables is not installed");
         return;
     }
-    let name = "redirect_traffic::programs_reach_services_of_a_peer_by_their_virtual_addresses";
+    let name = "redirect_traffic::transparent_proxy_routes_virtual_ips_of_a_peer";
     in_own_network(name, 0, |_| transparent_abroad());
 }
 
@@ -80,7 +81,7 @@ fn transparent_abroad() {
     let uid = PROXY_UID.to_string();
     let args = ["connect", "redirect-traffic", "-proxy-uid", &uid, "-proxy-id", "web-sidecar-proxy"];
     east.cli_ok(&[&args[..], &["-exclude-outbound-cidr", "127.0.0.0/8"]].concat());
-    let address = wait_for("the virtual address", || {
+    let address = wait_for("the virtual IP", || {
         let found = crate::dns::ask(&east, "db.virtual.west.peer.consul.", RecordType::A).answers;
         found.first().map(|record| record.data.to_string())
     });
@@ -107,19 +108,19 @@ fn permissive(network: &Network) {
     let uid = PROXY_UID.to_string();
     let args = ["connect", "redirect-traffic", "-proxy-uid", &uid, "-proxy-id", "db-sidecar-proxy"];
     agent.cli_ok(&[&args[..], &["-exclude-outbound-cidr", "0.0.0.0/0"]].concat());
-    // another machine dials the port of the service, which listens to this one alone
+    // Another host dials the service's port, although the service itself listens only on loopback.
     let is_greeted = || {
         let place = format!("--net=/proc/{}/ns/net", network.holder(0));
         let script = format!("exec 3<>/dev/tcp/10.88.0.254/{port} && head -n1 <&3");
         let output = Command::new("nsenter").args([&place, "timeout", "1", "bash", "-c", &script]).output();
-        stdout(&output.expect("nsenter was there a moment ago")) == "db\n"
+        stdout(&output.expect("run nsenter")) == "db\n"
     };
     let write = |entry: Value| agent.put_ok("/v1/config", entry.to_string());
     write(json!({ "Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true }));
     write(json!({ "Kind": "service-defaults", "Name": "db", "MutualTLSMode": "permissive" }));
-    wait_until("a caller without a certificate is let in", is_greeted);
+    wait_until("a plaintext caller to be accepted", is_greeted);
     write(json!({ "Kind": "service-defaults", "Name": "db", "MutualTLSMode": "strict" }));
-    wait_until("it is not any more", || !is_greeted());
+    wait_until("the plaintext caller to be rejected", || !is_greeted());
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Every setting whose row promises that a reload applies it is changed on an agent that runs, and the agent is seen to use it.
+//! Changes every setting that is declared reloadable on a running agent, and checks that the agent
+//! uses the new value.
 
 use crate::dns::{ask, ask_with, question, recursor};
 use crate::support::tls::{Authority, Files, Life, Tls};
@@ -10,28 +11,29 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tribune::config::{Change, rows};
 
-/// What shows that a setting is in force after a reload.
+/// How the test shows that a reload applies a setting.
 enum Proof {
-    /// Not so with the first configuration, and so after a reload with the second.
+    /// The predicate is false with the first configuration and true after reloading with the
+    /// second.
     Seen(&'static str, &'static str, fn(&World) -> bool),
-    /// The same on an agent with access control.
+    /// Like `Observed`, on an agent with ACLs enabled.
     Guarded(&'static str, &'static str, fn(&World) -> bool),
-    /// This test changes it by a reload.
+    /// The named test covers reloading this setting.
     Test(&'static str),
-    /// It stands in one value with that setting: both are exchanged in one step.
+    /// The setting is swapped atomically together with the named one, whose proof covers both.
     With(&'static str),
 }
 
 use Proof::{Guarded, Seen, Test, With};
 
-/// A secret that no server knows.
+/// An agent recovery token, unknown to the servers.
 const RECOVERY: &str = "0d6f31aa-77f5-4c4b-8f3a-1d1c2a3b4c5d";
 
-/// A store of metrics that nobody runs.
+/// UI metrics configuration with a Prometheus address on which nothing listens.
 const METRICS: &str =
     "ui_config { metrics_provider = \"prometheus\" metrics_proxy { base_url = \"http://127.0.0.1:1\" } }";
 
-/// Settings and proofs. `$NAME` in a configuration stands for what the test made.
+/// Each reloadable setting with its proof. `$NAME` in a configuration is replaced by a fixture.
 const PROOFS: &[(&str, Proof)] = &[
     ("service", Seen("", "service { name = \"one\" }", |w| w.agent.get("/v1/agent/service/one").status == 200)),
     ("services", Seen("", "services = [{ name = \"two\" }]", |w| w.agent.get("/v1/agent/service/two").status == 200)),
@@ -163,8 +165,8 @@ const PROOFS: &[(&str, Proof)] = &[
         "dns_config.disable_compression",
         Seen("", "dns_config { disable_compression = true }", |w| {
             let answer =
-                w.agent.dns_udp(&question("web.service.consul.", RecordType::A, Some(4096))).expect("an answer");
-            // the two highest bits of a length mean that a name goes on elsewhere
+                w.agent.dns_udp(&question("web.service.consul.", RecordType::A, Some(4096))).expect("a response");
+            // A byte of 0xc0 starts a compression pointer.
             !answer[12..].contains(&0xc0)
         }),
     ),
@@ -188,20 +190,20 @@ const PROOFS: &[(&str, Proof)] = &[
             w.fetches(2) == 2
         }),
     ),
-    ("connect.run_sidecars", Test("a_reload_starts_and_ends_the_proxies")),
+    ("connect.run_sidecars", Test("reload_starts_and_stops_sidecars")),
     ("connect.allowed_proxy_dirs", Test("api_registrations_use_sockets_below_the_allowed_directories_only")),
-    ("dns_config.allow_stale", Test("dns_goes_on_without_a_leader_as_long_as_it_may")),
-    ("dns_config.max_stale", Test("dns_goes_on_without_a_leader_as_long_as_it_may")),
+    ("dns_config.allow_stale", Test("dns_without_a_leader_follows_allow_stale_and_max_stale")),
+    ("dns_config.max_stale", Test("dns_without_a_leader_follows_allow_stale_and_max_stale")),
     ("cache.entry_fetch_rate", Seen("", "cache { entry_fetch_rate = 0.001 }", |w| !w.cache_follows())),
     ("cache.entry_fetch_max_burst", With("cache.entry_fetch_rate")),
-    ("limits.http_max_conns_per_client", Test("connections_over_the_limit_are_told_so_and_counted")),
-    ("limits.request_limits.mode", Test("a_server_refuses_requests_beyond_its_rates")),
-    ("limits.request_limits.read_rate", Test("a_server_refuses_requests_beyond_its_rates")),
-    ("limits.request_limits.write_rate", Test("a_server_refuses_requests_beyond_its_rates")),
-    ("limits.rpc_client_timeout", Test("a_call_to_a_server_that_does_not_answer_ends_after_the_client_timeout")),
-    ("limits.rpc_rate", Test("a_client_agent_is_told_by_its_servers_and_limits_itself")),
-    ("limits.rpc_max_burst", Test("a_client_agent_is_told_by_its_servers_and_limits_itself")),
-    ("limits.rpc_max_conns_per_client", Test("an_address_has_a_limited_number_of_connections_to_the_server_port")),
+    ("limits.http_max_conns_per_client", Test("connections_over_the_limit_get_429_and_are_counted")),
+    ("limits.request_limits.mode", Test("server_rejects_requests_over_its_rate_limits")),
+    ("limits.request_limits.read_rate", Test("server_rejects_requests_over_its_rate_limits")),
+    ("limits.request_limits.write_rate", Test("server_rejects_requests_over_its_rate_limits")),
+    ("limits.rpc_client_timeout", Test("rpc_to_an_unresponsive_server_hits_the_client_timeout")),
+    ("limits.rpc_rate", Test("client_agent_relays_server_rate_limits_and_has_its_own")),
+    ("limits.rpc_max_burst", Test("client_agent_relays_server_rate_limits_and_has_its_own")),
+    ("limits.rpc_max_conns_per_client", Test("rpc_connections_are_limited_per_client_address")),
     ("audit.enabled", Seen("audit { $SINK_A }", "audit { enabled = true $SINK_A }", |w| w.writes("a", "PUT"))),
     (
         "audit.sink",
@@ -213,7 +215,7 @@ const PROOFS: &[(&str, Proof)] = &[
             w.writes("a", "GET")
         }),
     ),
-    ("audit.rpc_enabled", Test("calls_that_arrive_at_the_server_port_are_written_unless_they_are_left_out")),
+    ("audit.rpc_enabled", Test("rpc_calls_are_audited_unless_disabled")),
     (
         "acl.tokens.default",
         Guarded("", "acl { tokens { default = \"$MANAGEMENT\" } }", |w| {
@@ -271,21 +273,21 @@ const PROOFS: &[(&str, Proof)] = &[
     (
         "tls.https.ca_file",
         Seen(
-            "tls { https { verify_incoming = true ca_file = \"$STRANGER\" } }",
+            "tls { https { verify_incoming = true ca_file = \"$OTHER_CA\" } }",
             "tls { https { verify_incoming = true } }",
             |w| w.lets_in(Some(&w.files)),
         ),
     ),
     ("tls.https.ca_path", With("tls.https.ca_file")),
-    ("tls.https.tls_min_version", Test("versions_before_the_least_one_are_refused")),
-    ("tls.https.tls_cipher_suites", Test("versions_before_the_least_one_are_refused")),
+    ("tls.https.tls_min_version", Test("tls_versions_below_the_minimum_are_rejected")),
+    ("tls.https.tls_cipher_suites", Test("tls_versions_below_the_minimum_are_rejected")),
     ("tls.defaults.cert_file", Seen("", "tls { defaults { $OTHER_CERTIFICATE } }", World::shows_other_certificate)),
     ("tls.defaults.key_file", With("tls.defaults.cert_file")),
     ("tls.defaults.verify_incoming", Seen("", "tls { defaults { verify_incoming = true } }", |w| !w.lets_in(None))),
     (
         "tls.defaults.ca_file",
         Seen(
-            "tls { defaults { verify_incoming = true ca_file = \"$STRANGER\" } }",
+            "tls { defaults { verify_incoming = true ca_file = \"$OTHER_CA\" } }",
             "tls { defaults { verify_incoming = true } }",
             |w| w.lets_in(Some(&w.files)),
         ),
@@ -293,9 +295,9 @@ const PROOFS: &[(&str, Proof)] = &[
     ("tls.defaults.ca_path", With("tls.defaults.ca_file")),
     ("tls.defaults.tls_min_version", With("tls.defaults.cert_file")),
     ("tls.defaults.tls_cipher_suites", With("tls.defaults.cert_file")),
-    ("tls.defaults.verify_outgoing", Test("security_is_switched_on_in_a_running_cluster_while_clients_go_on")),
-    ("tls.defaults.verify_server_hostname", Test("security_is_switched_on_in_a_running_cluster_while_clients_go_on")),
-    ("tls.grpc.cert_file", Test("the_grpc_port_gets_its_certificate_by_a_reload")),
+    ("tls.defaults.verify_outgoing", Test("security_can_be_enabled_on_a_running_cluster_under_traffic")),
+    ("tls.defaults.verify_server_hostname", Test("security_can_be_enabled_on_a_running_cluster_under_traffic")),
+    ("tls.grpc.cert_file", Test("grpc_certificate_can_be_added_by_reload")),
     ("tls.grpc.ca_file", With("tls.grpc.cert_file")),
     ("tls.grpc.ca_path", With("tls.grpc.cert_file")),
     ("tls.grpc.key_file", With("tls.grpc.cert_file")),
@@ -303,7 +305,7 @@ const PROOFS: &[(&str, Proof)] = &[
     ("tls.grpc.tls_min_version", With("tls.grpc.cert_file")),
     ("tls.grpc.use_auto_cert", With("tls.grpc.cert_file")),
     ("tls.grpc.verify_incoming", With("tls.grpc.cert_file")),
-    ("tls.internal_rpc.verify_incoming", Test("security_is_switched_on_in_a_running_cluster_while_clients_go_on")),
+    ("tls.internal_rpc.verify_incoming", Test("security_can_be_enabled_on_a_running_cluster_under_traffic")),
     ("tls.internal_rpc.verify_outgoing", With("tls.internal_rpc.verify_incoming")),
     ("tls.internal_rpc.verify_server_hostname", With("tls.internal_rpc.verify_incoming")),
     ("tls.internal_rpc.ca_file", With("tls.internal_rpc.verify_incoming")),
@@ -314,18 +316,18 @@ const PROOFS: &[(&str, Proof)] = &[
     ("tls.internal_rpc.tls_cipher_suites", With("tls.internal_rpc.verify_incoming")),
 ];
 
-/// The agents, and what configurations refer to.
+/// The agents under test, and the values that configurations refer to.
 struct World {
     agent: TestAgent,
     guarded: TestAgent,
     authority: Authority,
     files: Files,
     other: Files,
-    /// What `$NAME` stands for.
+    /// Substitutions for `$NAME`.
     names: Vec<(&'static str, String)>,
 }
 
-/// A recursor that knows one address for all names.
+/// Starts a recursor that resolves every name to `192.0.2.<last>`.
 fn knowing(last: u8) -> String {
     recursor(move |name, _, message| {
         message.add_answer(Record::from_rdata(name.clone(), 60, RData::A(A::new(192, 0, 2, last))));
@@ -334,14 +336,14 @@ fn knowing(last: u8) -> String {
 
 impl World {
     fn new() -> World {
-        let (authority, stranger) = (Authority::new("one"), Authority::new("stranger"));
+        let (authority, stranger) = (Authority::new("one"), Authority::new("other"));
         let names = ["agent.test", "server.dc1.consul"];
         let (files, other) =
             (authority.make("agent", &names, Life::Valid), authority.make("other", &names, Life::Valid));
         let certificate = |files: &Files| format!("cert_file = {:?} key_file = {:?}", files.cert, files.key);
         let tls = format!("tls {{ defaults {{ ca_file = {:?} {} }} }}", authority.file(), certificate(&files));
         let mut agent = dev().file("base.hcl", &format!("ports {{ https = 8501 }} {tls}")).no_wait().start();
-        // a flag would win over the file
+        // A `-log-level` flag would override the file.
         agent.edit_args(|args| args.retain(|arg| !arg.starts_with("-log-level")));
         agent.restart();
         let guarded = dev().acl().start();
@@ -361,12 +363,12 @@ impl World {
             ("$SINK_B", sink("b")),
             ("$OWN_CHECK", check),
             ("$OTHER_CERTIFICATE", certificate(&other)),
-            ("$STRANGER", stranger.file()),
+            ("$OTHER_CA", stranger.file()),
             ("$MANAGEMENT", MANAGEMENT.to_owned()),
             ("$RECOVERY", RECOVERY.to_owned()),
             ("$DIR", dir),
         ];
-        // they answer until the test ends
+        // Keep the socket and the CA's files until the test process ends.
         std::mem::forget((silent, stranger));
         let world = World { agent, guarded, authority, files, other, names };
         for number in 1..=5 {
@@ -379,7 +381,7 @@ impl World {
         world
     }
 
-    /// Reloads an agent with this configuration beside its own.
+    /// Reloads an agent with this configuration in addition to its base one.
     fn reload(&self, agent: &TestAgent, config: &str) {
         let config = self.names.iter().fold(config.to_owned(), |text, (name, value)| text.replace(name, value));
         agent.write_config("change.hcl", &config);
@@ -387,7 +389,8 @@ impl World {
         assert_eq!(answer.status, 200, "{config}: {}", answer.text());
     }
 
-    /// What is wrong with a promise, if anything.
+    /// Checks that reloading from `before` to `after` flips the predicate, and describes the
+    /// failure if not.
     fn prove(&self, agent: &TestAgent, before: &str, after: &str, seen: fn(&World) -> bool) -> Option<&'static str> {
         let becomes = |wanted: bool| {
             let start = Instant::now();
@@ -411,23 +414,23 @@ impl World {
         self.agent.get("/v1/agent/checks").text()
     }
 
-    /// Whether the servers know this of the node of an agent.
+    /// Returns whether the catalog has this metadata for the agent's node.
     fn has_meta(agent: &TestAgent, name: &str, value: &str) -> bool {
         agent.get("/v1/catalog/node/node1").json()["Node"]["Meta"][name] == value
     }
 
-    /// The value of a series; 0 when there is none.
+    /// Returns the value of a Prometheus series, or 0 if it is missing.
     fn counted(&self, series: &str) -> u64 {
         let text = self.agent.get("/v1/agent/metrics?format=prometheus").text();
         let value = text.lines().find_map(|line| line.strip_prefix(series));
         value.map_or(0, |value| value.parse::<f64>().expect("a number") as u64)
     }
 
-    /// Whether a write is soon part of a snapshot.
+    /// Returns whether a write is included in a Raft snapshot shortly afterwards.
     fn takes_snapshots(&self) -> bool {
         let raft = |name: &str| {
             let own = self.agent.get("/v1/agent/self").json();
-            own["Stats"]["raft"][name].as_str().expect("a figure").parse::<u64>().expect("a number")
+            own["Stats"]["raft"][name].as_str().expect("a Raft stat").parse::<u64>().expect("a number")
         };
         self.agent.put_ok("/v1/kv/snapshot", "");
         let written = raft("applied_index");
@@ -435,7 +438,7 @@ impl World {
         raft("last_snapshot_index") >= written
     }
 
-    /// Which recursor answered.
+    /// Resolves an external name and returns the number of the recursor that responded.
     fn foreign(&self) -> Option<u8> {
         match ask(&self.agent, "www.example.org.", RecordType::A).answers.first()?.data {
             RData::A(address) => Some(address.octets()[3]),
@@ -452,14 +455,14 @@ impl World {
     }
 
     fn soa(&self) -> SOA {
-        let answer: Message = ask(&self.agent, "nobody.service.consul.", RecordType::A);
+        let answer: Message = ask(&self.agent, "missing.service.consul.", RecordType::A);
         match &answer.authorities[0].data {
             RData::SOA(soa) => soa.clone(),
             other => panic!("no SOA: {other:?}"),
         }
     }
 
-    /// How often the cache asks for a new prepared query when it is looked up this many times.
+    /// Looks up a new prepared query `times` times and returns the number of cache fetches.
     fn fetches(&self, times: usize) -> u64 {
         let name = format!("x{:x}", rand::random::<u32>());
         self.agent.send("POST", "/v1/query", format!(r#"{{"Name":"{name}","Service":{{"Service":"web"}}}}"#));
@@ -472,7 +475,7 @@ impl World {
         self.counted("consul_cache_fetch_success ") - before
     }
 
-    /// Whether a cached answer follows three changes within seconds.
+    /// Returns whether a cached response follows three changes within five seconds.
     fn cache_follows(&self) -> bool {
         let name = format!("x{:x}", rand::random::<u32>());
         let start = Instant::now();
@@ -493,7 +496,7 @@ impl World {
         })
     }
 
-    /// Whether a request of this method goes to an audit log.
+    /// Returns whether a request with this method is written to the audit sink.
     fn writes(&self, sink: &str, method: &str) -> bool {
         let path = self.agent.dir.join(format!("{sink}.json"));
         let length = || std::fs::metadata(&path).map_or(0, |file| file.len());
@@ -502,7 +505,7 @@ impl World {
         length() > before
     }
 
-    /// Whether the check of the agent's own HTTPS port passes.
+    /// Returns whether the check of the agent's own HTTPS port passes.
     fn trusts_itself(&self) -> bool {
         self.agent.get("/v1/agent/checks").json()["own"]["Status"] == "passing"
     }
@@ -525,8 +528,8 @@ fn what_runs_uses_every_setting_that_a_reload_promises_to_apply() {
     let promised: BTreeSet<String> =
         rows().into_iter().filter(|row| row.key.change == Change::Reload).map(|row| row.path).collect();
     let proven: BTreeSet<String> = PROOFS.iter().map(|(key, _)| (*key).to_owned()).collect();
-    assert_eq!(promised, proven, "rows that promise a reload, and proofs");
-    let tests = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it")).expect("a folder").flatten();
+    assert_eq!(promised, proven, "every reloadable setting needs a proof");
+    let tests = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it")).expect("a directory").flatten();
     let tests: String = tests.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
     let proof_of = |wanted: &str| PROOFS.iter().find(|(key, _)| *key == wanted).map(|(_, proof)| proof);
     let world = World::new();
@@ -535,7 +538,7 @@ fn what_runs_uses_every_setting_that_a_reload_promises_to_apply() {
             Seen(before, after, seen) => world.prove(&world.agent, before, after, *seen),
             Guarded(before, after, seen) => world.prove(&world.guarded, before, after, *seen),
             Test(name) => (!tests.contains(&format!("fn {name}()"))).then_some("has no such test"),
-            With(other) => proof_of(other).is_none_or(|proof| matches!(proof, With(_))).then_some("goes with nothing"),
+            With(other) => proof_of(other).is_none_or(|proof| matches!(proof, With(_))).then_some("refers to a setting without its own proof"),
         };
         wrong.map(|wrong| format!("{key} {wrong}"))
     });
@@ -560,6 +563,6 @@ fn what_waits_for_a_restart_is_named_in_the_log() {
     assert_eq!(
         agent.get("/v1/agent/self").json()["DebugConfig"]["MaxQueryTime"],
         "10m0s",
-        "what is shown is what holds"
+        "the API shows the value in effect"
     );
 }

@@ -1,4 +1,5 @@
-//! Answers that take long: they end, or show less, when the permissions of who asked are taken away.
+//! Blocking queries, streams and cached responses must end or be filtered when the caller's
+//! permissions are revoked.
 
 use crate::support::cluster::*;
 use crate::support::*;
@@ -13,7 +14,7 @@ event_prefix "" { policy = "read" }
 key_prefix "" { policy = "read" }
 "#;
 
-/// Requests that wait, or never end, on an agent with the service `web`.
+/// Returns blocking and streaming requests for an agent that has the service `web`.
 fn long_requests(agent: &TestAgent, secret: &str) -> Vec<String> {
     let hash = agent.send_as(secret, "GET", "/v1/agent/service/web", "");
     let hash = hash.header("x-consul-contenthash").expect("a hash").to_owned();
@@ -29,7 +30,7 @@ fn long_requests(agent: &TestAgent, secret: &str) -> Vec<String> {
     ]
 }
 
-/// Sends a request and reads until the connection ends.
+/// Sends a request and reads on a thread until the connection closes.
 fn begin(agent: &TestAgent, secret: &str, target: &str) -> std::thread::JoinHandle<String> {
     let mut stream = TcpStream::connect(agent.http_address()).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -91,7 +92,7 @@ fn a_kept_answer_shows_no_more_than_the_policy_allows_now() {
     }
     let id = made["ID"].as_str().expect("an id");
     server.put_ok(&format!("/v1/acl/policy/{id}"), policy(""));
-    assert_eq!(server.send_as(secret, "GET", target, "").json(), serde_json::json!([]), "at once on the server");
+    assert_eq!(server.send_as(secret, "GET", target, "").json(), serde_json::json!([]), "the server filters immediately");
     wait_until("nothing on the client agent", || {
         client.send_as(secret, "GET", target, "").json() == serde_json::json!([])
     });

@@ -1,5 +1,6 @@
-//! docs/security.md, command by command: its configuration, its commands, three servers and a client agent; what is changed
-//! afterwards, and how a cluster without all of it gets there, while clients go on.
+//! Runs `docs/security.md` command by command on three servers and a client agent: the initial
+//! setup, key and certificate rotation, and enabling security on a running cluster under client
+//! traffic.
 
 use crate::support::cluster::*;
 use crate::support::page::{Block, Desk, blocks, has};
@@ -15,10 +16,10 @@ use std::sync::Arc;
 
 const PAGE: &str = include_str!("../../docs/security.md");
 
-/// What may change on the running cluster of the page.
-const CHANGES: [&str; 3] = ["A new gossip key", "New certificates", "A new CA"];
-/// How a cluster without security gets there.
-const STEPS: [&str; 3] = ["Gossip in three restarts", "TLS in three reloads", "Access control in two restarts"];
+/// Headings of the rotation procedures.
+const CHANGES: [&str; 3] = ["Rotate the gossip key", "Rotate certificates", "Rotate the CA"];
+/// Headings of the steps that secure a running cluster.
+const STEPS: [&str; 3] = ["Enable gossip encryption", "Enable TLS", "Enable ACLs"];
 
 const NAMES: [&str; 4] = ["server-1", "server-2", "server-3", "web-1"];
 
@@ -26,12 +27,12 @@ fn under(headings: &[&str]) -> Vec<Block> {
     blocks(PAGE).into_iter().filter(|block| headings.contains(&block.heading)).collect()
 }
 
-/// Name in the certificate of a machine.
+/// Returns the name in a machine's certificate.
 fn server_name(machine: &str) -> String {
     format!("{}.dc1.consul", if machine == "web-1" { "client" } else { "server" })
 }
 
-/// The machines of the page and where they are here.
+/// The machines from the page, mapped to loopback addresses.
 struct Machines {
     desk: Desk,
     addresses: BTreeMap<&'static str, String>,
@@ -49,7 +50,7 @@ impl Machines {
         Machines { desk, addresses, agents: Vec::new() }
     }
 
-    /// The configuration of a machine: the page's, with its own name, address and folders.
+    /// Adapts a configuration from the page to a machine's name, address and directories.
     fn configuration(&self, machine: &'static str, text: &str) -> String {
         let work = self.desk.path();
         let key = fs::read_to_string(work.join("gossip.key")).expect("the page made a key");
@@ -59,7 +60,7 @@ impl Machines {
             .replace(r#"https = "10.0.0.1""#, &format!("https = {own:?}"))
             .replace(r#"dns = "127.0.0.1""#, &format!("dns = {own:?}"))
             .replace(r#"node_name        = "server-1""#, &format!("node_name = {machine:?}"))
-            .replace("what gossip.key holds", key.trim())
+            .replace("contents of gossip.key", key.trim())
             .replace("/etc/tribune.d/tls", &work.join(machine).display().to_string())
             .replace("/var/log/tribune", &work.join(machine).display().to_string())
             .replace("/var/lib/tribune", &work.join(machine).join("data").display().to_string());
@@ -79,31 +80,28 @@ impl Machines {
         self.desk.run(text).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Runs a line without its `!`, which a shell with `-e` does not look at.
-    fn must_fail(&self, line: &str) {
-        let command = line.strip_prefix("! ").expect("a line that must fail");
+    /// Runs a block of two commands: a positive control that must succeed, then a `! command` that
+    /// must fail. They run separately because `sh -e` ignores the status of a negated command.
+    #[track_caller]
+    fn run_check(&self, text: &str) {
+        let text = text.replace("\\\n", "");
+        let lines: Vec<&str> = text.lines().collect();
+        let [control, negated] = lines[..] else { panic!("expected a control and a negated command: {text}") };
+        assert!(!control.starts_with("! "), "the check has no positive control: {text}");
+        let command = negated.strip_prefix("! ").expect("a command that must fail");
+        self.run(control);
         match self.desk.run(command) {
             Ok(_) => panic!("this succeeded: {command}"),
             Err(error) => assert!(!error.contains("not found"), "{error}"),
         }
     }
 
-    /// Commands of which some must fail.
-    fn run_lines(&self, text: &str) {
-        for line in text.lines() {
-            match line.starts_with("! ") {
-                true => self.must_fail(line),
-                false => drop(self.run(line)),
-            }
-        }
-    }
-
-    /// A secret of a token in a file of the page.
+    /// Extracts a token's secret from a file written by the page.
     fn secret(&self, file: &str) -> String {
         self.run(&format!("awk '/^SecretID/ {{ print $2 }}' {file}")).trim().to_owned()
     }
 
-    /// The TLS configuration of somebody with the variables that the page exported.
+    /// Returns the client TLS configuration from the variables that the page exported.
     fn exported(&self) -> Arc<rustls::ClientConfig> {
         let printed = self.run("echo $CONSUL_CACERT $CONSUL_CLIENT_CERT $CONSUL_CLIENT_KEY");
         let paths: Vec<PathBuf> = printed.split_whitespace().map(|path| self.desk.path().join(path)).collect();
@@ -111,7 +109,7 @@ impl Machines {
         trusting_client(&paths[0], &Files { cert: file(1), key: file(2) })
     }
 
-    /// A client agent that has nothing but the gossip key, and is in the pool.
+    /// Starts a client agent that has only the gossip key, and waits until it has joined.
     fn gossiping(&self, name: &str) -> TestAgent {
         let key = self.run("cat gossip.key");
         let join = [self.addresses["server-1"].clone()];
@@ -120,7 +118,8 @@ impl Machines {
         agent
     }
 
-    /// An agent that was away while the gossip key changed stays outside until its keyring is removed.
+    /// Asserts that an agent that was down during a gossip key rotation cannot rejoin until its
+    /// keyring is removed.
     fn returns(&self, away: &mut TestAgent) {
         let keyring = away.dir.join("data/serf/local.keyring");
         assert!(keyring.exists());
@@ -137,7 +136,7 @@ impl Machines {
         self.desk.run_in_time("tribune members | grep '^away .* alive '");
     }
 
-    /// How clients reach the agents of the secured cluster.
+    /// Returns the HTTPS endpoints of the secured cluster.
     fn ways(&self, config: &Arc<RwLock<Arc<rustls::ClientConfig>>>) -> Vec<Way> {
         let way = |machine: &&'static str| Way {
             name: (*machine).to_owned(),
@@ -148,12 +147,17 @@ impl Machines {
     }
 }
 
-/// Blocks that ask for what comes with time: an election, a registration that travels.
+/// Returns whether a block needs retries because it depends on an election or on anti-entropy.
 fn waits(text: &str) -> bool {
     ["export ", "tribune members", "tribune catalog"].iter().any(|start| text.starts_with(start))
 }
 
-/// The first part of the page: a secured cluster.
+/// Returns whether a block contains a command that must fail.
+fn is_check(text: &str) -> bool {
+    text.lines().any(|line| line.starts_with("! "))
+}
+
+/// Runs the first part of the page, which builds a secured cluster.
 fn secured() -> Machines {
     let mut machines = Machines::new();
     let all = blocks(PAGE);
@@ -161,13 +165,14 @@ fn secured() -> Machines {
         all.iter().take_while(|block| !CHANGES.contains(&block.heading) && !STEPS.contains(&block.heading)).collect();
     let configuration = |kind: &str| {
         let found = first.iter().find(|block| block.language == "hcl" && block.title() == kind);
-        found.expect("the page has it").text
+        found.expect("the block is on the page").text
     };
     let (server, client) = (configuration("server"), configuration("client"));
     let mut ran = 0;
     for block in &first {
         let text = block.text;
         match block.language {
+            "sh" if is_check(text) => machines.run_check(text),
             "sh" if text.starts_with("systemctl") => machines.start(server, client),
             "sh" if text.starts_with("dig") && !has("dig") => {
                 let client = &machines.agents[3];
@@ -176,41 +181,42 @@ fn secured() -> Machines {
             }
             "sh" if text.contains("dig ") => drop(machines.desk.run_in_time(&format!("test -n \"$({text})\""))),
             "sh" if waits(text) => drop(machines.desk.run_in_time(text)),
-            "sh" if text.starts_with("! ") => machines.run_lines(text),
             "sh" => drop(machines.run(text)),
             _ => continue,
         }
         ran += 1;
     }
     assert!(ran >= 12, "{ran} blocks");
+    let checks = first.iter().filter(|block| is_check(block.text)).count();
+    assert!(checks >= 6, "{checks} checks");
     machines
 }
 
 #[test]
 fn the_steps_of_the_security_page_lead_to_a_secured_cluster() {
     let machines = secured();
-    // a member without the gossip key, and one without a certificate, stay outside
+    // An agent without the gossip key cannot join.
     let stranger =
-        member("stranger").retry_join(std::slice::from_ref(&machines.addresses["server-1"])).no_wait().start();
-    wait_until("the refusal of the stranger", || {
+        member("outsider").retry_join(std::slice::from_ref(&machines.addresses["server-1"])).no_wait().start();
+    wait_until("the join to fail", || {
         stranger.log().contains("Failed to join") || stranger.log().contains("failed to join")
     });
-    assert!(!machines.agents[0].log().contains("EventMemberJoin: stranger"));
+    assert!(!machines.agents[0].log().contains("EventMemberJoin: outsider"));
 }
 
-/// Reloads every agent by its signal and waits until it shows the certificate that its file has now.
+/// Sends SIGHUP to every agent and waits until it serves the certificate that is now on disk.
 fn reload(machines: &Machines, ways: &[Way], token: &str) {
     for (agent, way) in machines.agents.iter().zip(ways) {
         agent.signal(Signal::SIGHUP);
         let file = machines.desk.path().join(&way.name).join("agent.pem").display().to_string();
         let (config, name) = way.tls.as_ref().expect("over TLS");
         let wanted = Files { cert: file, key: String::new() }.der();
-        wait_until("the certificate of the file", || {
+        wait_until("the new certificate", || {
             let shown = Tls::connect(&config.read().clone(), &way.address, name, &[]);
             shown.is_ok_and(|tls| tls.server_certificate() == wanted)
         });
-        // a change of the authority alone shows nowhere: a second reload ends after it was taken in
-        let again = way.ask(token, "PUT", "/v1/agent/reload", b"").expect("an answer");
+        // A change of only the CA is not observable, so wait for a second, synchronous reload.
+        let again = way.ask(token, "PUT", "/v1/agent/reload", b"").expect("a response");
         assert_eq!(again.status, 200, "{}", again.text());
     }
 }
@@ -231,7 +237,7 @@ fn keys_certificates_and_the_authority_are_replaced_while_clients_go_on() {
     for block in under(&CHANGES) {
         match block.text {
             text if text.starts_with("systemctl reload") => reload(&machines, &ways, &token),
-            text if text.contains("\n! ") => machines.run_lines(text),
+            text if is_check(text) => machines.run_check(text),
             text => drop(machines.run(text)),
         }
         *config.write() = machines.exported();
@@ -248,7 +254,7 @@ fn keys_certificates_and_the_authority_are_replaced_while_clients_go_on() {
     let old = machines.run("cat gossip.key");
     assert!(!listed.contains(old.trim()) && listed.contains(machines.run("cat new-gossip.key").trim()));
     machines.returns(&mut away);
-    // what is new is all that an agent needs that starts now
+    // An agent that restarts now needs only the new key and certificates.
     for number in [1, 3] {
         machines.agents[number].stop();
         machines.agents[number].restart_no_wait();
@@ -256,14 +262,15 @@ fn keys_certificates_and_the_authority_are_replaced_while_clients_go_on() {
         machines.desk.run_in_time(&format!("tribune members | grep '^{name} .* alive '"));
         machines.desk.run_in_time("tribune operator autopilot state | grep -E '^Healthy: +true'");
         let way = &ways[number];
-        wait_until("a write through it", || {
+        wait_until("a write through the restarted agent", || {
             way.ask(&token, "PUT", "/v1/kv/again", b"1").is_ok_and(|answer| answer.status == 200)
         });
     }
     machines.desk.run_in_time("tribune catalog services | grep web");
 }
 
-/// Each agent takes in what its configuration says now: servers that follow first, the leader after it has handed over.
+/// Performs a rolling restart: followers first, then the leader after a leadership transfer, then
+/// the client agent.
 fn restart_in_turn(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Downtimes) {
     let leader = cluster.leader();
     for number in (0..3).filter(|number| *number != leader).chain([leader]) {
@@ -295,7 +302,7 @@ fn restart_in_turn(cluster: &mut Cluster, client: &mut TestAgent, down: &mut Dow
 #[test]
 fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
     let machines = Machines::new();
-    let made: Vec<Block> = under(&["1. Secrets", "2. A folder for each machine"]);
+    let made: Vec<Block> = under(&["1. Generate the gossip key and certificates", "2. Distribute the certificates"]);
     made.iter().for_each(|block| drop(machines.run(block.text)));
     let builders = NAMES[..3].iter().map(|name| member(name).address(&machines.addresses[name])).collect();
     let mut cluster = start_together(builders, |builder| builder.server_of(3));
@@ -318,7 +325,7 @@ fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
             }
             continue;
         }
-        let (part, how) = block.title().split_once(": ").expect("a part and how it is taken in");
+        let (part, how) = block.title().split_once(": ").expect("a title of the form `part: restart|reload`");
         for agent in cluster.servers.iter().chain([&client]) {
             let name = NAMES.iter().find(|name| **name == agent.name).expect("a machine of the page");
             agent.write_config(&format!("{part}.hcl"), &machines.configuration(name, block.text));
@@ -336,7 +343,7 @@ fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
                     traffic.wait_more(3);
                 }
             }
-            other => panic!("not known: {other}"),
+            other => panic!("unsupported step: {other}"),
         }
         traffic.wait_more(5);
         let server = &cluster.servers[0];
@@ -347,7 +354,7 @@ fn security_is_switched_on_in_a_running_cluster_while_clients_go_on() {
     assert_is_secured(&machines, &cluster, &client);
 }
 
-/// Requests of clients that have no token yet stand in the audit log.
+/// Asserts that the page's command finds requests without a token in the audit log.
 fn find_who_has_no_token(machines: &Machines, command: &str, traffic: &Traffic) {
     traffic.wait_more(5);
     for name in NAMES {
@@ -359,15 +366,15 @@ fn find_who_has_no_token(machines: &Machines, command: &str, traffic: &Traffic) 
 
 fn assert_is_secured(machines: &Machines, cluster: &Cluster, client: &TestAgent) {
     for agent in cluster.servers.iter().chain([client]) {
-        assert_eq!(agent.send_as("", "PUT", "/v1/kv/stranger", "1").status, 403, "{}", agent.name);
+        assert_eq!(agent.send_as("", "PUT", "/v1/kv/anonymous", "1").status, 403, "{}", agent.name);
         assert!(agent.cli_ok(&["info"]).contains("encrypted = true"), "{}", agent.name);
     }
-    // a client agent with the key and without a certificate, and one with a certificate and without the key
+    // First an agent with the gossip key but no certificate, then one without the key.
     let join = [cluster.servers[0].address.clone()];
     let key = fs::read_to_string(machines.desk.path().join("gossip.key")).expect("the key");
     let plain = member("plain").hcl(&format!("encrypt = {:?}", key.trim())).retry_join(&join).start();
     cluster.servers[0].wait_member("plain", "alive");
-    assert_eq!(plain.get("/v1/kv/a").status, 500, "it gets no answer from servers");
+    assert_eq!(plain.get("/v1/kv/a").status, 500, "RPCs fail without a certificate");
     let open = member("open").start();
     assert!(!open.cli(&["join", &join[0]]).status.success());
 }

@@ -1,4 +1,5 @@
-//! A service from its file to its consumers: registered, checked, found over HTTP and DNS, kept over a crash, removed.
+//! Service lifecycle: registration from a file, health checks, discovery over HTTP and DNS,
+//! persistence across a crash, and deregistration.
 
 use crate::support::*;
 use serde_json::Value;
@@ -6,7 +7,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-/// Registers definitions from files of a folder.
+/// Writes a service definition file and registers it with the CLI.
 fn register(agent: &TestAgent, dir: &Path, name: &str, text: &str) -> String {
     let path = dir.join(name);
     fs::write(&path, text).expect("written");
@@ -22,7 +23,7 @@ fn names(agent: &TestAgent) -> Vec<String> {
     names
 }
 
-/// An A question without EDNS.
+/// Encodes an A query without EDNS.
 fn question(name: &str) -> Vec<u8> {
     let mut packet = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -35,9 +36,9 @@ fn question(name: &str) -> Vec<u8> {
 
 #[test]
 fn a_service_goes_from_its_file_to_dns_and_back() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut agent = server().arg("-datacenter=beijing-c").start();
-    // A port that nobody else gets: on an address of this test's agent.
+    // Use the agent's own loopback address so that no other test can take the port.
     let listener = TcpListener::bind((agent.address.as_str(), 0)).expect("a port");
     let target = listener.local_addr().expect("an address").to_string();
     drop(listener);
@@ -48,23 +49,23 @@ fn a_service_goes_from_its_file_to_dns_and_back() {
     assert_eq!(register(&agent, dir.path(), "redis01_service.hcl", &text), "Registered service: redis01\n");
     let check = |agent: &TestAgent| agent.get("/v1/agent/checks").json()["redis"].clone();
     let refused = format!("dial tcp {target}: connect: connection refused");
-    wait_until("the refusal", || check(&agent)["Output"] == refused.as_str());
+    wait_until("the connection error", || check(&agent)["Output"] == refused.as_str());
     assert_eq!(check(&agent)["Status"], "critical");
     let passing = |agent: &TestAgent| agent.get("/v1/health/service/redis01?passing").json();
     assert_eq!(passing(&agent), serde_json::json!([]));
     let name = "redis01.service.beijing-c.consul";
-    let answer = agent.dns_udp(&question(name)).expect("an answer");
-    assert_eq!((answer[3] & 15, answer[7]), (3, 0), "no instance is healthy: no such name");
+    let answer = agent.dns_udp(&question(name)).expect("a response");
+    assert_eq!((answer[3] & 15, answer[7]), (3, 0), "NXDOMAIN without healthy instances");
 
     let listener = TcpListener::bind(&target).expect("the port opens");
     wait_until("the service to pass", || passing(&agent) != serde_json::json!([]));
     let row = &passing(&agent)[0];
     assert_eq!((&row["Service"]["Tags"][0], &row["Service"]["Port"]), (&Value::from("primary"), &Value::from(6379)));
-    let answer = agent.dns_udp(&question(name)).expect("an answer");
+    let answer = agent.dns_udp(&question(name)).expect("a response");
     assert_eq!((answer[3] & 15, answer[7]), (0, 1));
     assert!(answer.ends_with(&[127, 0, 0, 1]), "{answer:?}");
-    assert_eq!(agent.dns_udp(&question(&format!("primary.{name}"))).expect("an answer")[7], 1);
-    assert_eq!(agent.dns_udp(&question(&format!("replica.{name}"))).expect("an answer")[7], 0);
+    assert_eq!(agent.dns_udp(&question(&format!("primary.{name}"))).expect("a response")[7], 1);
+    assert_eq!(agent.dns_udp(&question(&format!("replica.{name}"))).expect("a response")[7], 0);
 
     agent.kill();
     agent.restart();
@@ -77,15 +78,15 @@ fn a_service_goes_from_its_file_to_dns_and_back() {
     let file = dir.path().join("redis01_service.hcl").display().to_string();
     let output = agent.cli(&["services", "deregister", &file]);
     assert_eq!(stdout(&output), "Deregistered service: redis01\n", "{}", stderr(&output));
-    wait_until("the catalog to forget it", || agent.get("/v1/catalog/service/redis01").text().trim() == "[]");
+    wait_until("removal from the catalog", || agent.get("/v1/catalog/service/redis01").text().trim() == "[]");
     assert_eq!(agent.get("/v1/agent/checks").json(), serde_json::json!({}));
     agent.restart();
-    assert_eq!(names(&agent), Vec::<String>::new(), "a removed service stays away");
+    assert_eq!(names(&agent), Vec::<String>::new(), "deregistration is persisted");
 }
 
 #[test]
 fn files_hold_one_or_many_services_in_either_format() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut agent = server()
         .file("a.hcl", "services { name = \"conf1\" }\nservices {\n  id = \"c2\"\n  name = \"conf2\"\n  port = 2\n}\n")
         .file("b.json", r#"{"service": {"name": "conf3", "check": {"ttl": "10s"}}}"#)
@@ -112,7 +113,7 @@ fn files_hold_one_or_many_services_in_either_format() {
     assert_eq!(stdout(&agent.cli(&["services", "deregister", "-id=f1"])), "Deregistered service: f1\n");
     fs::remove_file(agent.dir.join("config/b.json")).expect("removed");
     agent.restart();
-    assert_eq!(names(&agent), ["c2", "conf1", "j1", "j2", "m1", "m2"], "of files only what they still say");
+    assert_eq!(names(&agent), ["c2", "conf1", "j1", "j2", "m1", "m2"], "services from deleted config files are gone");
     let bad = dir.path().join("bad.json");
     fs::write(&bad, r#"{"services": [{"name": "x", "nosuch": 1}]}"#).expect("written");
     let output = agent.cli(&["services", "register", &bad.display().to_string()]);
@@ -131,11 +132,11 @@ fn maintenance_takes_a_node_or_a_service_out_of_discovery() {
         ("/v1/agent/service/maintenance/web?enable=true", "/v1/agent/service/maintenance/web?enable=false"),
     ] {
         agent.put_ok(on, "");
-        wait_until("it to be out", || healthy(&agent) == 0);
-        let answer = agent.dns_udp(&question("web.service.consul")).expect("an answer");
+        wait_until("the service to leave discovery", || healthy(&agent) == 0);
+        let answer = agent.dns_udp(&question("web.service.consul")).expect("a response");
         assert_eq!(answer[7], 0, "{on}");
         agent.put_ok(off, "");
-        wait_until("it to be back", || healthy(&agent) == 1);
+        wait_until("the service to return", || healthy(&agent) == 1);
     }
 }
 
@@ -150,15 +151,16 @@ fn ids_that_the_catalog_takes_for_the_same_are_not_registered_twice() {
     for (kind, what) in [("service", "Service"), ("check", "Check")] {
         assert_eq!(register(kind, "Web-1").status, 200);
         let refused = register(kind, "web-1");
-        let text = format!("{what} ID \"web-1\" differs from \"Web-1\" in case alone");
+        let text = format!("{what} ID \"web-1\" differs from \"Web-1\" only in case");
         assert!(refused.status == 400 && refused.text().starts_with(&text), "{}", refused.text());
-        assert_eq!(register(kind, "Web-1").status, 200, "the same again");
+        assert_eq!(register(kind, "Web-1").status, 200, "the same ID can be re-registered");
         agent.put_ok(&format!("/v1/agent/{kind}/deregister/Web-1"), "");
-        assert_eq!(register(kind, "web-1").status, 200, "the other is gone");
+        assert_eq!(register(kind, "web-1").status, 200, "the conflicting ID was deregistered");
     }
 }
 
-/// Files may hold two spellings of an id; nobody is there to be told that one is refused.
+/// Config files may contain IDs that differ only in case, and there is no client to return an error
+/// to.
 #[test]
 fn of_two_spellings_of_an_id_in_files_the_later_one_stays() {
     let service = |id: &str| {

@@ -1,4 +1,4 @@
-//! Sessions and the locks that hang on them: behaviours, delay, renewal, expiry, invalidation by checks.
+//! Sessions and locks: behaviors, lock delay, renewal, expiry and invalidation by health checks.
 
 use crate::support::*;
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ fn one_session_holds_a_lock_at_a_time() {
     assert_eq!(
         (&written["Session"], &written["LockIndex"]),
         (&json!(first), &json!(0)),
-        "locks are advisory: a plain write keeps the holder and starts the count anew"
+        "locks are advisory: a plain write keeps the holder and resets the lock index"
     );
     assert!(!release(&agent, "lock", &second));
     assert!(release(&agent, "lock", &first));
@@ -86,7 +86,7 @@ fn sessions_end_with_their_checks_and_service_checks_too() {
         agent.get("/v1/health/checks/").text().is_empty()
             || agent.get("/v1/health/node/node1").text().contains("warning")
     });
-    assert_eq!(entry(&agent, "lock")["Session"], session.as_str(), "a warning ends nothing");
+    assert_eq!(entry(&agent, "lock")["Session"], session.as_str(), "a warning does not invalidate the session");
     agent.put_ok("/v1/agent/check/fail/ttl", "");
     wait_until("the lock to go", || agent.get("/v1/kv/lock").status == 404);
     assert_eq!(agent.get(&format!("/v1/session/info/{session}")).json(), json!([]));

@@ -1,4 +1,4 @@
-//! Proxies that the agent runs for its services: one block in its configuration, and one file for each service.
+//! Sidecar proxies run by the agent itself (`connect.run_sidecars`).
 
 use crate::support::mesh::*;
 use crate::support::*;
@@ -8,7 +8,7 @@ use std::time::Instant;
 
 const RUN: &str = "connect { enabled = true run_sidecars = true }";
 
-/// A service in a file, as people write it. The test has many machines on one, so that addresses are said.
+/// Returns a service definition. Addresses are explicit because all test agents share one machine.
 fn file(agent: &TestAgent, name: &str, port: u16, upstreams: &str) -> String {
     let own = &agent.address;
     format!(
@@ -25,7 +25,7 @@ fn db_at(agent: &TestAgent, port: u16) -> String {
     format!(r#"{{ destination_name = "db" local_bind_address = "{}" local_bind_port = {port} }}"#, agent.address)
 }
 
-/// Registers a service by the command, from a file.
+/// Registers a service from a file with the CLI.
 #[track_caller]
 fn register(agent: &TestAgent, name: &str, port: u16, upstreams: &str) {
     let path = agent.dir.join(format!("{name}.hcl"));
@@ -47,9 +47,9 @@ fn one_block_and_one_file_for_each_service_are_enough() {
     println!("denied after {:?}", ends(stream));
     decide(&agent, "web", "db", "allow");
     let stream = reaches(&db, "db");
-    // the service goes, and its proxy with it; what is connected may finish
+    // Deregistering the service stops its proxy. Open connections may drain.
     agent.put_ok("/v1/agent/service/deregister/db", "");
-    wait_until("the proxy of db has gone", || TcpStream::connect((agent.address.as_str(), 21000)).is_err());
+    wait_until("the proxy of db to stop", || TcpStream::connect((agent.address.as_str(), 21000)).is_err());
     drop(stream);
     assert!(greeting(&db).is_none(), "there is no db");
     register(&agent, "db", parrot("another"), "");
@@ -71,7 +71,7 @@ fn a_reload_starts_and_ends_the_proxies() {
 
 #[test]
 fn a_refusal_names_its_rule_in_log_metrics_and_audit_log() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.json");
     let audit = format!(
         "audit {{ enabled = true sink \"main\" {{ type = \"file\" format = \"json\" path = {path:?} delivery_guarantee = \"best-effort\" }} }}"
@@ -82,13 +82,13 @@ fn a_refusal_names_its_rule_in_log_metrics_and_audit_log() {
     let db = format!("{}:5432", agent.address);
     reaches(&db, "db");
     decide(&agent, "*", "db", "deny");
-    wait_until("a refusal", || greeting(&db).is_none() && agent.log().contains("rule=\"* => db\""));
+    wait_until("a denial", || greeting(&db).is_none() && agent.log().contains("rule=\"* => db\""));
     let metrics = agent.get("/v1/agent/metrics?format=prometheus").text();
     let line = "consul_proxy_denied{listener=\"public_listener\",proxy=\"db-sidecar-proxy\",rule=\"* => db\"}";
     assert!(metrics.contains(line), "{metrics}");
     let written = std::fs::read_to_string(&path).expect("an audit log");
     let events: Vec<Value> = written.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-    let refused = events.iter().find(|event| event["payload"]["type"] == "MeshEvent").expect("the refusal");
+    let refused = events.iter().find(|event| event["payload"]["type"] == "MeshEvent").expect("a denial event");
     let payload = &refused["payload"];
     assert!(payload["auth"]["spiffe_id"].as_str().is_some_and(|id| id.ends_with("/svc/web")), "{payload}");
     assert!(payload["request"]["endpoint"].as_str().is_some_and(|id| id.ends_with("/svc/db")), "{payload}");
@@ -115,11 +115,11 @@ fn checks_go_through_the_proxy_that_exposes_them() {
     };
     assert_eq!((exposed(21500, "/health"), exposed(21500, "/other")), (Some(200), Some(404)));
     assert_eq!((exposed(21600, "/metrics"), exposed(21600, "/health")), (Some(200), Some(404)));
-    // without that the check goes straight to the service
+    // Without `Expose.Checks`, the check goes directly to the service.
     agent.put_ok("/v1/agent/service/register", service(json!(false)));
     wait_until("the port is closed", || exposed(21500, "/health").is_none());
     assert_eq!(row()["ExposedPort"], 0);
-    // and entries say the same of all instances
+    // A `service-defaults` entry enables it for all instances.
     let defaults = json!({ "Kind": "service-defaults", "Name": "db", "Expose": { "Checks": true } });
     agent.put_ok("/v1/config", defaults.to_string());
     wait_until("the check goes through the proxy again", || exposed(21500, "/health") == Some(200));
@@ -141,7 +141,7 @@ fn proxies_ask_with_the_token_of_their_service() {
     wait_until("both proxies listen", || {
         [21000, 21001].iter().all(|port| TcpStream::connect((agent.address.as_str(), *port)).is_ok())
     });
-    assert!(greeting(&db).is_none(), "everything is denied that no intention allows");
+    assert!(greeting(&db).is_none(), "connections are denied by default");
     decide(&agent, "web", "db", "allow");
     reaches(&db, "db");
 }

@@ -1,4 +1,5 @@
-//! Starts real agents, talks to them over plain sockets, waits on conditions, and ends what it started.
+//! The integration test harness: starts real agent processes, sends requests over plain sockets,
+//! polls for conditions and cleans up.
 
 #![allow(dead_code)]
 
@@ -22,33 +23,34 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a condition may take before a test gives up. Generous: it bounds failures, not successes.
+/// Timeout for any awaited condition. It is generous because only failing tests wait this long.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Path of the binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_tribune");
 
-/// The binary that cluster tests start: `TRIBUNE_UNDER_TEST`, so that they can be proven on the reference, or [`BINARY`].
+/// Returns the binary that tests start: `TRIBUNE_UNDER_TEST` if set, which validates the tests
+/// against Consul, or [`BINARY`].
 pub fn under_test() -> String {
     std::env::var("TRIBUNE_UNDER_TEST").ok().filter(|path| !path.is_empty()).unwrap_or_else(|| BINARY.to_owned())
 }
 
-/// Whether the binary under test is not ours: what only versions after 1.8 have is left out then.
+/// Returns whether the binary under test is Consul. Tests then skip features newer than Consul 1.8.
 pub fn testing_reference() -> bool {
     under_test() != BINARY
 }
 
-/// Path of a real Consul, when the environment names one.
+/// Returns the path of a real Consul from `CONSUL_BIN`.
 pub fn reference_binary() -> Option<String> {
     std::env::var("CONSUL_BIN").ok().filter(|path| !path.is_empty())
 }
 
-/// Path of a real Serf, when the environment names one.
+/// Returns the path of a real Serf from `SERF_BIN`.
 pub fn serf_binary() -> Option<String> {
     std::env::var("SERF_BIN").ok().filter(|path| !path.is_empty())
 }
 
-/// A loopback address that no other agent of this machine uses.
+/// Returns a loopback address that no other agent on this machine uses.
 pub fn own_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let pid = std::process::id();
@@ -62,13 +64,13 @@ pub fn own_address() -> String {
     }
 }
 
-/// Waits until `condition` gives a value; panics with `what` after [`PATIENCE`].
+/// Polls `condition` until it returns a value. Panics with `what` after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub fn wait_for<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
     wait_longer(PATIENCE, what, condition)
 }
 
-/// [`wait_for`] something that may take longer.
+/// Like [`wait_for`], with a custom timeout.
 #[track_caller]
 pub fn wait_longer<T>(patience: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
@@ -76,7 +78,7 @@ pub fn wait_longer<T>(patience: Duration, what: &str, mut condition: impl FnMut(
         if let Some(value) = condition() {
             return value;
         }
-        assert!(start.elapsed() < patience, "gave up waiting for {what}");
+        assert!(start.elapsed() < patience, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -87,7 +89,7 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     wait_for(what, || condition().then_some(()));
 }
 
-/// An HTTP answer.
+/// An HTTP response.
 #[derive(Debug, Clone)]
 pub struct Response {
     /// Status code.
@@ -99,30 +101,30 @@ pub struct Response {
 }
 
 impl Response {
-    /// The body as text.
+    /// Returns the body as a string.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     #[track_caller]
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("not JSON ({error}): {}", self.text()))
     }
 
-    /// A header, by lower-case name.
+    /// Returns a header by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(String::as_str)
     }
 
-    /// `X-Consul-Index`.
+    /// Returns `X-Consul-Index`.
     #[track_caller]
     pub fn index(&self) -> u64 {
-        self.header("x-consul-index").and_then(|text| text.parse().ok()).expect("the answer has an index")
+        self.header("x-consul-index").and_then(|text| text.parse().ok()).expect("an X-Consul-Index header")
     }
 }
 
-/// A request over a fresh connection.
+/// Sends a request on a new connection.
 pub fn request(
     address: &str,
     method: &str,
@@ -133,7 +135,7 @@ pub fn request(
     request_within(Duration::from_secs(60), address, method, target, headers, body)
 }
 
-/// A request over a fresh connection that gives up when nothing comes for `patience`.
+/// Sends a request on a new connection, with `timeout` for connecting and for each read and write.
 pub fn request_within(
     patience: Duration,
     address: &str,
@@ -167,7 +169,7 @@ pub fn request_within(
     Ok(answer)
 }
 
-/// Reads one answer from a connection.
+/// Reads one HTTP response from a connection.
 pub fn read_response(reader: &mut impl BufRead, no_body: bool) -> std::io::Result<Response> {
     let broken = |what: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, what.to_owned());
     let mut line = String::new();
@@ -205,7 +207,7 @@ pub fn read_response(reader: &mut impl BufRead, no_body: bool) -> std::io::Resul
     Ok(Response { status, headers, body })
 }
 
-/// What to start.
+/// Builder for a [`TestAgent`].
 #[derive(Clone)]
 pub struct AgentBuilder {
     binary: String,
@@ -221,14 +223,14 @@ pub struct AgentBuilder {
     token: String,
 }
 
-/// What an agent is, which decides its arguments and when it is ready.
+/// The agent's mode, which determines its arguments and readiness condition.
 #[derive(Clone, Copy, PartialEq)]
 enum AgentKind {
-    /// `-dev`; ready when it leads and knows itself.
+    /// `-dev`; ready when it is the leader and in the catalog.
     Dev,
-    /// A cluster of one; ready when it leads and knows itself.
+    /// A single server; ready when it is the leader and in the catalog.
     Single,
-    /// Server of a cluster or client agent; ready when HTTP answers.
+    /// A cluster server or client agent; ready when HTTP responds.
     Member,
 }
 
@@ -240,7 +242,7 @@ pub struct TestAgent {
     pub name: String,
     /// Its loopback address.
     pub address: String,
-    /// Folder with `data`, `config` and `log`.
+    /// Directory with `data`, `config` and `log`.
     pub dir: PathBuf,
     binary: String,
     args: Vec<String>,
@@ -251,10 +253,10 @@ pub struct TestAgent {
     _temp: Option<tempfile::TempDir>,
 }
 
-/// Secret of the first token of agents that were made with [`AgentBuilder::acl`].
+/// Secret of the initial management token set by [`AgentBuilder::acl`].
 pub const MANAGEMENT: &str = "6f2e9c1d-8b47-4a53-9c60-d1e7a2b3c4d5";
 
-/// Access control of a test. The old name of the first token is known to all versions.
+/// ACL configuration for tests. It uses the legacy `master` key, which all Consul versions accept.
 const ACL: &str = r#"
 acl {
   enabled = true
@@ -266,23 +268,24 @@ acl {
 }
 "#;
 
-/// A development agent (in memory) of the binary under test.
+/// Returns a builder for an in-memory `-dev` agent.
 pub fn dev() -> AgentBuilder {
     AgentBuilder::new(&under_test(), true)
 }
 
-/// A single server with a data directory.
+/// Returns a builder for a single server with a data directory.
 pub fn server() -> AgentBuilder {
     AgentBuilder::new(&under_test(), false)
 }
 
 impl AgentBuilder {
-    /// With any binary that takes this command line.
+    /// Creates a builder for any binary with a Consul-compatible command line.
     pub fn new(binary: &str, dev: bool) -> Self {
         Self::of_kind(binary, "node1", if dev { AgentKind::Dev } else { AgentKind::Single })
     }
 
-    /// A member of a cluster, server or client as its arguments and files say.
+    /// Creates a builder for a cluster member. Its arguments and files make it a server or a
+    /// client.
     pub fn member(binary: &str, name: &str) -> Self {
         Self::of_kind(binary, name, AgentKind::Member)
     }
@@ -309,14 +312,13 @@ impl AgentBuilder {
         self
     }
 
-    /// Sets a variable of its environment.
+    /// Sets an environment variable.
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Switches access control on, with everything refused that no rule allows. The requests of the test carry
-    /// [`MANAGEMENT`], and so do the agent's own.
+    /// Enables ACLs with default deny. The test's requests and the agent itself use [`MANAGEMENT`].
     pub fn acl(mut self) -> Self {
         MANAGEMENT.clone_into(&mut self.token);
         self.file("acl.hcl", ACL)
@@ -328,7 +330,7 @@ impl AgentBuilder {
         self
     }
 
-    /// Uses an existing folder (for restarts with other options).
+    /// Uses an existing directory, to restart with different options.
     pub fn dir(mut self, dir: &Path) -> Self {
         self.dir = Some(dir.to_owned());
         self
@@ -340,23 +342,23 @@ impl AgentBuilder {
         self
     }
 
-    /// Runs in the network namespace of this process (see [`network`]).
+    /// Runs the agent in the network namespace of process `holder` (see [`network`]).
     pub fn namespace(self, holder: u32) -> Self {
         self.beneath(&["nsenter", &format!("--net=/proc/{holder}/ns/net")])
     }
 
-    /// Is started by this command, which becomes the agent or runs it in its own process.
+    /// Runs the agent under a wrapper command, which must exec it or run it in the same process.
     pub fn beneath(mut self, command: &[&str]) -> Self {
         self.beneath = command.iter().map(|word| (*word).to_owned()).collect();
         self
     }
 
-    /// The name that it will have.
+    /// Returns the node name that the agent will have.
     pub fn planned_name(&self) -> &str {
         &self.name
     }
 
-    /// The address that it will have.
+    /// Returns the address that the agent will have.
     pub fn planned_address(&self) -> &str {
         &self.address
     }
@@ -367,12 +369,12 @@ impl AgentBuilder {
         self
     }
 
-    /// Starts it and waits until it leads and knows itself.
+    /// Starts the agent and waits until it is ready, unless [`AgentBuilder::no_wait`] was called.
     #[track_caller]
     pub fn start(self) -> TestAgent {
-        let temp = self.dir.is_none().then(|| tempfile::tempdir().expect("a temporary folder"));
+        let temp = self.dir.is_none().then(|| tempfile::tempdir().expect("a temporary directory"));
         let dir = self.dir.unwrap_or_else(|| temp.as_ref().expect("made above").path().to_owned());
-        fs::create_dir_all(dir.join("config")).expect("config folder");
+        fs::create_dir_all(dir.join("config")).expect("config directory");
         for (name, content) in &self.files {
             secrets::note_config(content);
             fs::write(dir.join("config").join(name), content).expect("config file");
@@ -456,27 +458,28 @@ impl TestAgent {
         fs::read_to_string(self.dir.join("log")).unwrap_or_default()
     }
 
-    /// Memory of the process in MiB: `VmRSS` is all that it has, `RssAnon` what is not read from files.
+    /// Returns a memory field of `/proc/<pid>/status` in MiB, such as `VmRSS` or `RssAnon`.
     pub fn memory(&self, kind: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("the process runs");
-        let line = status.lines().find_map(|line| line.strip_prefix(kind)).expect("a figure");
+        let line = status.lines().find_map(|line| line.strip_prefix(kind)).expect("a memory field");
         line.trim_start_matches(':').trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
     }
 
-    /// The folders in `/proc` of its threads whose names begin so.
+    /// Returns the `/proc` directories of the threads whose names start with `name`.
     pub fn threads(&self, name: &str) -> Vec<PathBuf> {
         let all = fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("the process runs").flatten();
         let is_named = |dir: &PathBuf| fs::read_to_string(dir.join("comm")).is_ok_and(|own| own.starts_with(name));
         all.map(|thread| Path::new("/proc").join(thread.file_name())).filter(is_named).collect()
     }
 
-    /// Waits until the agent leads and its node is in the catalog; a member of a cluster until HTTP answers.
+    /// Waits until the agent is the leader and in the catalog or, for a cluster member, until HTTP
+    /// responds.
     #[track_caller]
     pub fn wait_ready(&mut self) {
         let start = Instant::now();
         loop {
             if let Ok(Some(status)) = self.child.try_wait() {
-                panic!("the agent ended with {status}:\n{}", self.log());
+                panic!("the agent exited with {status}:\n{}", self.log());
             }
             let address = self.http_address();
             let ready = if self.kind == AgentKind::Member {
@@ -494,31 +497,31 @@ impl TestAgent {
         }
     }
 
-    /// The header of the test's own token, if there is one.
+    /// Returns the header for the default token, if one is set.
     fn token_header(&self) -> Vec<(&'static str, &str)> {
         if self.token.is_empty() { Vec::new() } else { vec![("X-Consul-Token", &self.token)] }
     }
 
-    /// From now on requests and commands of the test carry this token.
+    /// Sets the default token for later requests and commands.
     pub fn use_token(&mut self, secret: &str) {
         secrets::note(secret);
         secret.clone_into(&mut self.token);
     }
 
-    /// A request, with the test's own token if there is one.
+    /// Sends a request with the default token.
     #[track_caller]
     pub fn send(&self, method: &str, target: &str, body: impl AsRef<[u8]>) -> Response {
         self.send_with(method, target, &self.token_header(), body)
     }
 
-    /// A request with this token; with none when it is empty.
+    /// Sends a request with this token, or anonymously if it is empty.
     #[track_caller]
     pub fn send_as(&self, token: &str, method: &str, target: &str, body: impl AsRef<[u8]>) -> Response {
         let headers = [("X-Consul-Token", token)];
         self.send_with(method, target, if token.is_empty() { &[] } else { &headers }, body)
     }
 
-    /// A new token with these rules: accessor and secret.
+    /// Creates a token with these rules and returns its accessor and secret.
     #[track_caller]
     pub fn token(&self, rules: &str) -> (String, String) {
         let name = format!("test-{:x}", rand::random::<u64>());
@@ -530,26 +533,26 @@ impl TestAgent {
         (field("AccessorID"), field("SecretID"))
     }
 
-    /// A request with headers.
+    /// Sends a request with exactly these headers.
     #[track_caller]
     pub fn send_with(&self, method: &str, target: &str, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Response {
         request(&self.http_address(), method, target, headers, body.as_ref())
             .unwrap_or_else(|error| panic!("{method} {target}: {error}\n{}", self.log()))
     }
 
-    /// GET.
+    /// Sends a GET.
     #[track_caller]
     pub fn get(&self, target: &str) -> Response {
         self.send("GET", target, "")
     }
 
-    /// PUT.
+    /// Sends a PUT.
     #[track_caller]
     pub fn put(&self, target: &str, body: impl AsRef<[u8]>) -> Response {
         self.send("PUT", target, body)
     }
 
-    /// PUT that must answer 200.
+    /// Sends a PUT and asserts status 200.
     #[track_caller]
     pub fn put_ok(&self, target: &str, body: impl AsRef<[u8]>) -> Response {
         let answer = self.put(target, body);
@@ -557,13 +560,13 @@ impl TestAgent {
         answer
     }
 
-    /// DELETE.
+    /// Sends a DELETE.
     #[track_caller]
     pub fn delete(&self, target: &str) -> Response {
         self.send("DELETE", target, "")
     }
 
-    /// Runs a command of the command line against this agent.
+    /// Runs a CLI command against this agent.
     #[track_caller]
     pub fn cli(&self, args: &[&str]) -> Output {
         self.cli_with_stdin(args, b"")
@@ -580,7 +583,7 @@ impl TestAgent {
         run_cli(&self.binary, args, &env, stdin)
     }
 
-    /// Kills it as a crash would (SIGKILL).
+    /// Simulates a crash with SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill().expect("the process can be killed");
         self.child.wait().expect("the process ends");
@@ -592,13 +595,13 @@ impl TestAgent {
         nix::sys::signal::kill(pid, signal).expect("the process can be signalled");
     }
 
-    /// Waits for the end and returns the exit code.
+    /// Waits for the process to exit and returns its exit code.
     #[track_caller]
     pub fn wait_exit(&mut self) -> Option<i32> {
-        wait_for("the agent to end", || self.child.try_wait().expect("the process can be watched")).code()
+        wait_for("the agent to exit", || self.child.try_wait().expect("poll the process")).code()
     }
 
-    /// Starts the same command line again on the same folder.
+    /// Restarts the agent with the same command line and directory.
     #[track_caller]
     pub fn restart(&mut self) {
         self.restart_no_wait();
@@ -640,12 +643,12 @@ impl TestAgent {
         fs::write(self.dir.join("config").join(name), content).expect("config file");
     }
 
-    /// One DNS question over UDP, the answer's bytes.
+    /// Sends a DNS query over UDP and returns the raw response, or `None` on timeout.
     #[track_caller]
     pub fn dns_udp(&self, packet: &[u8]) -> Option<Vec<u8>> {
         let socket = UdpSocket::bind((self.address.as_str(), 0)).expect("a client socket");
         socket.set_read_timeout(Some(Duration::from_secs(5))).expect("a timeout can be set");
-        socket.send_to(packet, self.dns_address()).expect("the question goes out");
+        socket.send_to(packet, self.dns_address()).expect("send the query");
         let mut buffer = vec![0; 65_535];
         let length = socket.recv(&mut buffer).ok()?;
         buffer.truncate(length);
@@ -664,7 +667,8 @@ impl Drop for TestAgent {
         }
         if std::thread::panicking() {
             let log = self.log();
-            // polling fills a log with its own requests and with their one answer
+            // Polling floods the log, so drop request lines and collapse lines that differ only in
+            // numbers.
             let but_numbers = |line: &str| line.replace(|letter: char| letter.is_ascii_digit(), "");
             let mut telling: Vec<&str> = log.lines().filter(|line| !line.contains("Request finished")).collect();
             telling.dedup_by_key(|line| but_numbers(line));
@@ -677,7 +681,7 @@ impl Drop for TestAgent {
     }
 }
 
-/// Runs the command line with an environment of its own.
+/// Runs the CLI without the inherited `CONSUL_*` and `AWS_*` variables.
 #[track_caller]
 pub fn run_cli(binary: &str, args: &[&str], env: &[(&str, &str)], stdin: &[u8]) -> Output {
     let mut command = Command::new(binary);
@@ -685,7 +689,7 @@ pub fn run_cli(binary: &str, args: &[&str], env: &[(&str, &str)], stdin: &[u8]) 
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CONSUL_") || name.starts_with("AWS_")) {
         command.env_remove(name);
     }
-    // No test asks the machine that it runs on who it is.
+    // Tests must not contact the EC2 instance metadata service.
     command.env("AWS_EC2_METADATA_DISABLED", "true").envs(env.iter().copied());
     let mut child = command.spawn().expect("the command starts");
     child.stdin.take().expect("piped").write_all(stdin).ok();

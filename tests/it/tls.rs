@@ -1,4 +1,5 @@
-//! HTTPS and the certificates of an agent: who is let in, who is not, and what a reload does.
+//! HTTPS and agent certificates: mTLS client verification, protocol versions and certificate
+//! reloads.
 
 use crate::support::tls::*;
 use crate::support::*;
@@ -9,7 +10,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use tribune::tls::{Alpn, Clients};
 
-/// The HTTPS port beside the others, with a certificate.
+/// Returns a configuration that enables the HTTPS port with this certificate.
 fn https(files: &Files, more: &str) -> String {
     format!(
         "ports {{ https = 8501 }}\ntls {{ https {{ cert_file = {:?} key_file = {:?} {more} }} }}",
@@ -21,7 +22,7 @@ fn address(agent: &TestAgent) -> String {
     format!("{}:8501", agent.address)
 }
 
-/// Reads until the other side has ended the connection.
+/// Reads until the connection ends, and returns whether the peer closed or reset it.
 fn ended(mut stream: TcpStream) -> bool {
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let mut sink = [0; 1024];
@@ -42,12 +43,12 @@ fn https_keeps_connections_resumes_sessions_and_speaks_both_versions_of_http() {
     let config = authority.client(None);
     let mut first = Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
     for _ in 0..3 {
-        let answer = first.get("/v1/agent/self").expect("an answer");
+        let answer = first.get("/v1/agent/self").expect("a response");
         assert_eq!((answer.status, &answer.json()["Config"]["NodeName"]), (200, &"node1".into()));
     }
     assert_eq!(first.state().handshake_kind(), Some(rustls::HandshakeKind::Full));
     let mut second = Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
-    assert_eq!(second.get("/v1/status/leader").expect("an answer").status, 200);
+    assert_eq!(second.get("/v1/status/leader").expect("a response").status, 200);
     assert_eq!(second.state().handshake_kind(), Some(rustls::HandshakeKind::Resumed));
     for (offered, agreed) in [(&[&b"h2"[..], b"http/1.1"][..], &b"h2"[..]), (&[b"http/1.1"], b"http/1.1")] {
         let mut config = rustls::ClientConfig::clone(&config);
@@ -55,10 +56,11 @@ fn https_keeps_connections_resumes_sessions_and_speaks_both_versions_of_http() {
         let mut connection = Tls::connect(&config.into(), &address(&agent), "agent.test", &[]).expect("a handshake");
         assert_eq!(connection.state().alpn_protocol(), Some(agreed));
         if agreed == b"h2" {
-            // preface and empty settings: the server answers with its own settings, frame type 4
+            // Send the preface and empty SETTINGS. The server responds with its own SETTINGS (frame
+            // type 4).
             connection.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").expect("sent");
             let mut head = [0; 4];
-            assert!(connection.receive(&mut head).expect("an answer") >= 4);
+            assert!(connection.receive(&mut head).expect("a response") >= 4);
             assert_eq!(head[3], 4);
         }
     }
@@ -72,7 +74,7 @@ fn a_whole_request_is_answered_although_tls_ends_without_its_last_word() {
     for _ in 0..20 {
         let mut tls = Tls::connect(&authority.client(None), &address(&agent), "agent.test", &[]).expect("a handshake");
         tls.send(b"PUT /v1/kv/half HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\na").expect("sent");
-        assert_eq!(tls.last_answer().expect("an answer").status, 200);
+        assert_eq!(tls.last_answer().expect("a response").status, 200);
     }
 }
 
@@ -111,7 +113,7 @@ fn the_command_line_reaches_an_agent_over_mutual_tls_by_flags_and_by_environment
     let output = run(&[], &insecure);
     assert!(output.status.success(), "{}", stderr(&output));
     let folder = authority.folder().join("authorities");
-    std::fs::create_dir(&folder).expect("a folder");
+    std::fs::create_dir(&folder).expect("a directory");
     std::fs::copy(&ca, folder.join("ca.pem")).expect("copied");
     let path = folder.to_string_lossy();
     let by_path = [("ca-path", path.as_ref()), good[1], certificate[0], certificate[1]];
@@ -159,21 +161,21 @@ fn clients_without_a_certificate_of_the_authority_that_is_valid_now_are_refused(
         let mut tls = Tls::connect(&config, &address(&agent), "agent.test", &[])?;
         tls.get("/v1/status/leader").map(|answer| answer.status)
     };
-    let good = authority.make("good", &["anybody"], Life::Valid);
-    assert_eq!(ask(Some(&good)).expect("an answer"), 200);
+    let good = authority.make("good", &["client"], Life::Valid);
+    assert_eq!(ask(Some(&good)).expect("a response"), 200);
     let only_servers = authority.make_for("servers", &["x"], Life::Valid, &[ExtendedKeyUsagePurpose::ServerAuth]);
     let refused = [
         None,
-        Some(authority.make("expired", &["anybody"], Life::Expired)),
-        Some(authority.make("future", &["anybody"], Life::Future)),
-        Some(other.make("stranger", &["anybody"], Life::Valid)),
+        Some(authority.make("expired", &["client"], Life::Expired)),
+        Some(authority.make("future", &["client"], Life::Future)),
+        Some(other.make("untrusted", &["client"], Life::Valid)),
         Some(only_servers),
     ];
     for identity in refused {
         let answer = ask(identity.as_ref());
         assert!(answer.is_err(), "{identity:?} got {answer:?}");
     }
-    assert_eq!(ask(Some(&good)).expect("an answer"), 200, "the port goes on");
+    assert_eq!(ask(Some(&good)).expect("a response"), 200, "the listener still works");
 }
 
 #[test]
@@ -193,7 +195,7 @@ fn clients_see_whether_the_server_is_the_one_that_they_trust() {
     }
 }
 
-/// A client hello of a version before 1.2, by hand: no client of today sends one.
+/// Builds a ClientHello for a version before TLS 1.2 by hand, because rustls cannot send one.
 fn old_hello(version: [u8; 2]) -> Vec<u8> {
     let mut body = [&version[..], &[7; 32], &[0], &[0, 4, 0xc0, 0x13, 0xc0, 0x14], &[1, 0]].concat();
     let mut hello = vec![1, 0, 0, body.len() as u8];
@@ -211,7 +213,7 @@ fn versions_before_the_least_one_are_refused() {
         stream.write_all(&old_hello(version)).expect("sent");
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer);
-        // an alert record that is fatal, and nothing else
+        // Exactly one fatal alert record.
         assert_eq!((answer.first(), answer.get(5), answer.len()), (Some(&21), Some(&2), 7), "{version:?}: {answer:?}");
     }
     let only = |version: &'static rustls::SupportedProtocolVersion| {
@@ -232,7 +234,7 @@ fn versions_before_the_least_one_are_refused() {
     agent.write_config("tls.hcl", &https(&files, "tls_cipher_suites = \"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384\""));
     agent.cli_ok(&["reload"]);
     let tls = Tls::connect(&only(&rustls::version::TLS12), &address(&agent), "agent.test", &[]).expect("a handshake");
-    let suite = tls.state().negotiated_cipher_suite().expect("shaken").suite();
+    let suite = tls.state().negotiated_cipher_suite().expect("a completed handshake").suite();
     assert_eq!(suite, rustls::CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384);
 }
 
@@ -244,7 +246,7 @@ fn a_reload_brings_a_new_certificate_and_open_connections_go_on() {
     let config = authority.client(None);
     let connect = || Tls::connect(&config, &address(&agent), "agent.test", &[]).expect("a handshake");
     let mut open = connect();
-    assert_eq!(open.get("/v1/status/leader").expect("an answer").status, 200);
+    assert_eq!(open.get("/v1/status/leader").expect("a response").status, 200);
     let old = open.server_certificate();
     files.replace_by(&authority.make("next", &["agent.test"], Life::Valid));
     let new = files.der();
@@ -252,11 +254,11 @@ fn a_reload_brings_a_new_certificate_and_open_connections_go_on() {
     agent.signal(Signal::SIGHUP);
     wait_until("the new certificate", || {
         let mut tls = connect();
-        tls.get("/v1/status/leader").expect("an answer").status == 200 && tls.server_certificate() == new
+        tls.get("/v1/status/leader").expect("a response").status == 200 && tls.server_certificate() == new
     });
-    assert_eq!(open.get("/v1/status/leader").expect("the open connection goes on").status, 200);
+    assert_eq!(open.get("/v1/status/leader").expect("the open connection still works").status, 200);
     assert_eq!(open.server_certificate(), old);
-    // what cannot be used changes nothing
+    // A reload with an invalid key changes nothing.
     std::fs::write(&files.key, "no key").expect("written");
     let refused = agent.cli(&["reload"]);
     assert_eq!(refused.status.code(), Some(1));
@@ -275,7 +277,7 @@ fn a_reload_that_demands_certificates_also_binds_those_who_could_resume() {
         let mut tls = Tls::connect(&config, &address(&agent), "agent.test", &[])?;
         tls.get("/v1/status/leader").map(|answer| answer.status)
     };
-    assert_eq!(ask().expect("an answer"), 200);
+    assert_eq!(ask().expect("a response"), 200);
     let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
     agent.write_config("tls.hcl", &https(&files, &more));
     agent.cli_ok(&["reload"]);
@@ -319,7 +321,7 @@ fn garbage_and_half_handshakes_are_dropped_in_time() {
         let _ = stream.write_all(&bytes);
         assert!(ended(stream), "{to}: {} bytes", bytes.len());
     }
-    // plain protocols on a port that demands TLS
+    // Plaintext protocols on a port that requires TLS.
     for kind in [0u8, 1, 4, 5, 8, 16] {
         let mut stream = TcpStream::connect(&server_port).expect("connected");
         stream.write_all(&[kind]).expect("sent");
@@ -364,7 +366,7 @@ fn settings_that_cannot_be_meant_are_refused_at_the_start() {
         ("tls { https { tls_cipher_suites = \"foo\" } }".to_owned(), "unsupported cipher \"foo\""),
         (
             "tls { https { tls_cipher_suites = \"TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA\" } }".to_owned(),
-            "none of these cipher suites is spoken",
+            "none of these cipher suites is supported",
         ),
     ];
     for (config, text) in cases {
@@ -411,7 +413,7 @@ fn an_agent_with_https_alone_watches_itself() {
     let authority = Authority::new("one");
     let files = authority.make("agent", &["agent.test"], Life::Valid);
     let more = format!("ca_file = {:?} verify_incoming = true", authority.file());
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let seen = folder.path().join("seen");
     let watch = format!(
         "ports {{ http = -1 }}\nwatches = [{{ type = \"key\" key = \"a\" args = [\"sh\", \"-c\", \"cat > {}\"] }}]",
@@ -430,7 +432,7 @@ fn an_agent_with_https_alone_watches_itself() {
     wait_until("the watch's handler", || std::fs::read_to_string(&seen).is_ok_and(|text| text.contains("bmV3")));
 }
 
-/// `openssl`, or a printed reason.
+/// Returns whether `openssl` is installed, and prints a skip message if not.
 fn openssl() -> bool {
     let found =
         Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_ok_and(|status| status.success());
@@ -475,7 +477,7 @@ fn openssl_agrees_and_cannot_renegotiate() {
     assert!(!text.contains("HTTP/1.1 200 OK"), "no certificate was shown: {text}");
     let (ok, text) = client(&[&own[..4], &["-tls1_1"]].concat(), b"");
     assert!(!ok, "{text}");
-    // `R` asks for a new handshake inside of the old one; -state tells each step of both
+    // `R` requests a renegotiation, and `-state` prints each step of both handshakes.
     let mut child = command(&[&own[..4], &["-tls1_2", "-state"]].concat());
     let mut input = child.stdin.take().expect("piped");
     let mut steps = std::io::BufReader::new(child.stderr.take().expect("piped"));
@@ -502,7 +504,7 @@ fn openssl_agrees_and_cannot_renegotiate() {
         assert!(text.contains("HTTP/1.1 200 OK"), "others are served: {text}");
     }
     let steps = until("write client hello", first + 1);
-    assert_eq!(steps.matches("read server hello").count(), 1, "the second handshake was answered: {steps}");
+    assert_eq!(steps.matches("read server hello").count(), 1, "the server accepted a renegotiation: {steps}");
     let _ = child.kill();
     let _ = child.wait();
     drop(input);

@@ -1,5 +1,5 @@
-//! Clusters whose servers speak TLS with each other and with their clients: with the right certificates everything works,
-//! with wrong ones nobody gets in.
+//! Clusters with mTLS on the RPC port: everything works with the right certificates, and peers with
+//! wrong ones are rejected.
 
 use crate::auto_encrypt::handing_out;
 use crate::support::cluster::*;
@@ -9,7 +9,7 @@ use crate::support::*;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-/// TLS as strict as it can be, with these files.
+/// Returns a configuration with all TLS verification enabled.
 fn strict(ca: &str, files: &Files) -> String {
     format!(
         "tls {{ defaults {{ ca_file = {ca:?} cert_file = {:?} key_file = {:?} verify_incoming = true verify_outgoing = true }}\n\
@@ -26,7 +26,7 @@ fn client_files(authority: &Authority) -> Files {
     authority.make("client", &["client.dc1.consul", "localhost"], Life::Valid)
 }
 
-/// A cluster of servers that demand TLS.
+/// Starts servers that require mTLS.
 fn strict_cluster(authority: &Authority, count: usize) -> Cluster {
     let text = strict(&authority.file(), &server_files(authority, "dc1"));
     cluster_with(count, |builder| builder.file("tls.hcl", &text))
@@ -53,11 +53,11 @@ fn three_servers_and_a_client_agent_do_everything_over_tls() {
     cluster.servers[leader].kill();
     wait_until("another leader", || cluster.leader_now().is_some_and(|now| now != leader));
     client.write("c", "3");
-    // a server that was away for long gets a snapshot over the link
+    // The restarted server catches up over the TLS Raft connection.
     cluster.servers[leader].restart_member();
     cluster.wait_replicated("c", "3");
     let log: String = cluster.servers.iter().map(TestAgent::log).collect();
-    assert!(!log.contains("AuthorizeServerConn"), "nobody was refused");
+    assert!(!log.contains("AuthorizeServerConn"), "no server was rejected");
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn peers_without_tls_or_with_a_stranger_s_certificate_are_not_served() {
     let (authority, other) = (Authority::new("one"), Authority::new("other"));
     let cluster = strict_cluster(&authority, 1);
     let port = format!("{}:8300", cluster.servers[0].address);
-    // the start of a session and a ping, which is answered at once
+    // The yamux type byte and a ping, which gets an immediate reply.
     let ping = [4u8, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
     let greeted = |config: &std::sync::Arc<rustls::ClientConfig>, before: &[u8], inner: &[u8]| -> bool {
         let Ok(mut tls) = Tls::connect(config, &port, "server.dc1.consul", before) else { return false };
@@ -73,7 +73,7 @@ fn peers_without_tls_or_with_a_stranger_s_certificate_are_not_served() {
     };
     let good = authority.client(Some(&client_files(&authority)));
     assert!(greeted(&good, &[3], &ping), "the right certificate is served");
-    let strangers = other.make("stranger", &["server.dc1.consul"], Life::Valid);
+    let strangers = other.make("untrusted", &["server.dc1.consul"], Life::Valid);
     let expired = authority.make("expired", &["server.dc1.consul"], Life::Expired);
     let refused = [careless_client(None), careless_client(Some(&strangers)), careless_client(Some(&expired))];
     for config in &refused {
@@ -87,7 +87,7 @@ fn peers_without_tls_or_with_a_stranger_s_certificate_are_not_served() {
         let _ = stream.read_to_end(&mut answer);
         assert!(answer.is_empty(), "type {before:?} without TLS got {answer:?}");
     }
-    // TLS inside of TLS, and type 7 where no certificates are handed out
+    // Nested TLS, and the insecure RPC type (7) on a server without `auto_encrypt`.
     assert!(!greeted(&good, &[3], &[3]));
     assert!(!greeted(&careless_client(None), &[7], &ping));
 }
@@ -118,8 +118,8 @@ fn a_client_certificate_cannot_act_as_a_server() {
     let text = strict(&authority.file(), &client_files(&authority));
     let impostor = cluster.joining_server("impostor").file("tls.hcl", &text).start();
     cluster.servers[0].wait_member("impostor", "alive");
-    // the true server does not believe it, and it reaches nobody
-    wait_until("a refusal in the log", || {
+    // The real server rejects the impostor's certificate.
+    wait_until("the rejection in the log", || {
         cluster.servers[0]
             .log()
             .contains("certificate is valid for client.dc1.consul, localhost, not server.dc1.consul")
@@ -129,15 +129,15 @@ fn a_client_certificate_cannot_act_as_a_server() {
     assert!(stale.is_none_or(|answer| answer.text() != "1"), "nothing was replicated to it");
     let peers = cluster.servers[0].raft_servers();
     assert!(peers.iter().all(|peer| peer["Node"] != "impostor" || peer["Voter"] == false), "{peers:?}");
-    // a link from it is refused as well: first bytes of a hello behind the type byte
+    // A Raft connection from it is rejected too. These are the type byte and the start of a hello.
     let config = authority.client(Some(&client_files(&authority)));
     let port = format!("{}:8300", cluster.servers[0].address);
     let mut tls = Tls::connect(&config, &port, "server.dc1.consul", &[3]).expect("a handshake");
     tls.send(&[16, 1, 0, 1, b'x', 0, 0]).expect("sent");
-    assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "no answer to a hello");
+    assert!(!tls.receive(&mut [0; 8]).is_ok_and(|length| length > 0), "the hello gets no response");
     let refusal = "AuthorizeServerConn failed certificate validation for certificate with a SAN.DNSName of \
                    server.dc1.consul: x509: certificate is valid for client.dc1.consul, localhost, not server.dc1.consul";
-    wait_until("the refusal", || cluster.servers[0].log().contains(refusal));
+    wait_until("the rejection", || cluster.servers[0].log().contains(refusal));
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn clients_do_not_believe_a_server_of_another_name_or_authority() {
     for (name, text, reason) in cases {
         let client = cluster.client(name).file("tls.hcl", text).start();
         cluster.servers[0].wait_member(name, "alive");
-        wait_until("the reason of the refusal", || {
+        wait_until("the verification error", || {
             let answer = client.get("/v1/kv/a");
             assert_eq!(answer.status, 500, "{}", answer.text());
             answer.text().contains(reason)
@@ -168,7 +168,7 @@ fn a_client_without_tls_gets_no_answer_from_servers_that_demand_it_and_some_from
     let client = cluster.client("plain").start();
     cluster.servers[0].wait_member("plain", "alive");
     assert_eq!(client.get("/v1/kv/a").status, 500);
-    // on the way from plain to TLS servers take both
+    // During a migration to TLS, servers accept both.
     let files = server_files(&authority, "dc1");
     let both = format!(
         "tls {{ internal_rpc {{ ca_file = {:?} cert_file = {:?} key_file = {:?} }} }}",
@@ -200,7 +200,7 @@ fn servers_of_two_datacenters_prove_their_own_names() {
     });
     assert_eq!(second.read("a").as_deref(), Some("1"));
     assert_eq!(second.get("/v1/kv/a?raw&dc=dc1").status, 404);
-    // a server of dc1 cannot pass for one of dc3
+    // A certificate for dc1 is not valid for a server of dc3.
     let third = start("false", "dc3", &server_files(&authority, "dc1"));
     wait_until("the third datacenter", || {
         first.servers[0].wan_members().get("false.dc3").is_some_and(|status| *status == "alive")
@@ -211,7 +211,7 @@ fn servers_of_two_datacenters_prove_their_own_names() {
     drop(third);
 }
 
-/// The real Consul, or a printed reason.
+/// Returns the path of Consul, or prints a skip message.
 fn consul() -> Option<String> {
     let binary = reference_binary();
     if binary.is_none() {
@@ -220,14 +220,14 @@ fn consul() -> Option<String> {
     binary
 }
 
-/// Certificates of our own command, as an operator makes them.
+/// Certificates created with `tribune tls`, as an operator would.
 struct Made {
     folder: tempfile::TempDir,
 }
 
 impl Made {
     fn new() -> Made {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         for args in [&["ca", "create"][..], &["cert", "create", "-server"], &["cert", "create", "-client"]] {
             let made = std::process::Command::new(BINARY).arg("tls").args(args).current_dir(folder.path()).output();
             let made = made.expect("the command runs");
@@ -236,7 +236,7 @@ impl Made {
         Made { folder }
     }
 
-    /// The old keys, which both versions know.
+    /// Returns TLS settings in the legacy top-level syntax, which both binaries accept.
     fn config(&self, kind: &str) -> String {
         let path = |name: &str| self.folder.path().join(name).to_string_lossy().into_owned();
         format!(
@@ -249,7 +249,7 @@ impl Made {
     }
 }
 
-/// Servers of one make and a client of the other, over TLS.
+/// Runs a server of one binary with a client agent of another, over mTLS.
 fn together(servers: &str, client: &str) {
     let made = Made::new();
     let cluster = cluster_of(servers, 1, |builder| builder.file("tls.hcl", &made.config("server")));
@@ -287,7 +287,7 @@ fn envoys_ask_client_agents_by_tls() {
     }
     let authority = Authority::new("one");
     let cluster = cluster_with(1, |builder| builder.acl().hcl(&handing_out(&authority, "dc1")));
-    let key = handing_out(&authority, "dc1").lines().next().expect("the key of the gossip").to_owned();
+    let key = handing_out(&authority, "dc1").lines().next().expect("the gossip key").to_owned();
     let (ca, files) = (authority.file(), client_files(&authority));
     let given = strict(&ca, &files);
     let fetched = format!(
@@ -309,7 +309,7 @@ fn envoys_ask_client_agents_by_tls() {
         wait_until("the listener of the sidecar", || TcpStream::connect((agent.address.as_str(), 21000)).is_ok());
     };
 
-    // everybody shows a certificate here, and so do Envoys
+    // This agent requires client certificates, also from Envoy.
     let client = start("given", &given);
     let refused = client.cli(&["connect", "envoy", "-sidecar-for", "web", "-bootstrap", "-grpc-ca-file", &ca]);
     assert!(stderr(&refused).contains("-client-cert"), "{}", stderr(&refused));
@@ -323,7 +323,7 @@ fn envoys_ask_client_agents_by_tls() {
     ];
     listens(&client, &["-grpc-ca-file", &ca], &env);
 
-    // the authority of the mesh vouches for an agent whose certificate came from the servers
+    // With `auto_encrypt`, the agent's certificate chains to the service mesh CA.
     let client = start("fetched", &fetched);
     let roots = client.dir.join("roots.pem");
     std::fs::write(&roots, client.get("/v1/connect/ca/roots?pem=true").body).expect("a file");

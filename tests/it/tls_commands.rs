@@ -1,4 +1,5 @@
-//! `tls ca create` and `tls cert create`: files, contents, refusals, beside a real one if there is one.
+//! `tls ca create` and `tls cert create`: files, contents and errors, compared with Consul if it is
+//! available.
 
 use crate::support::*;
 use std::os::unix::fs::PermissionsExt;
@@ -22,12 +23,12 @@ fn refused(folder: &Path, args: &[&str], text: &str) {
 }
 
 fn mode(path: &Path) -> u32 {
-    std::fs::metadata(path).expect("the file is there").permissions().mode() & 0o777
+    std::fs::metadata(path).expect("the file exists").permissions().mode() & 0o777
 }
 
 #[test]
 fn files_have_their_names_modes_and_numbers() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let at = folder.path();
     refused(
         at,
@@ -60,11 +61,11 @@ fn files_have_their_names_modes_and_numbers() {
 
 #[test]
 fn wrong_wishes_are_refused_and_leave_nothing_behind() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let at = folder.path();
     ok(at, &["ca", "create"]);
     std::fs::write(at.join("empty.pem"), "").expect("a file");
-    let before = std::fs::read_dir(at).expect("a folder").count();
+    let before = std::fs::read_dir(at).expect("a directory").count();
     let kind = "Please provide either -server, -client, or -cli";
     let cases: [(&[&str], &str); 14] = [
         (&["cert", "create"], kind),
@@ -86,7 +87,7 @@ fn wrong_wishes_are_refused_and_leave_nothing_behind() {
         (&["cert", "create", "-client", "-days", "-3"], "x509: certificate has expired or is not yet valid"),
         (
             &["cert", "create", "-client", "-additional-ipaddress", "foo"],
-            "-additional-ipaddress: \"foo\" is no IP address",
+            "-additional-ipaddress: \"foo\" is not an IP address",
         ),
         (&["ca", "create", "-domain", "other", "-days", "0"], "-days must be at least 1"),
         (&["ca", "create", "-domain", "other", "-days", "99999999"], "-days cannot be more than 36525"),
@@ -94,7 +95,7 @@ fn wrong_wishes_are_refused_and_leave_nothing_behind() {
     for (args, text) in cases {
         refused(at, args, text);
     }
-    assert_eq!(std::fs::read_dir(at).expect("a folder").count(), before);
+    assert_eq!(std::fs::read_dir(at).expect("a directory").count(), before);
     ok(at, &["cert", "create", "-cli"]);
     let wrong = ["cert", "create", "-client", "-key", "dc1-cli-consul-0-key.pem"];
     refused(at, &wrong, "x509: provided PrivateKey doesn't match parent's PublicKey");
@@ -102,7 +103,7 @@ fn wrong_wishes_are_refused_and_leave_nothing_behind() {
 
 #[test]
 fn an_authority_with_constraints_signs_for_its_own_names_only() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let at = folder.path();
     ok(at, &["ca", "create", "-domain=own", "-name-constraint", "-additional-name-constraint=ui.example"]);
     ok(at, &["cert", "create", "-server", "-domain=own"]);
@@ -112,7 +113,7 @@ fn an_authority_with_constraints_signs_for_its_own_names_only() {
     refused(at, &["cert", "create", "-server", "-domain=own", "-additional-dnsname=bad.example"], text);
 }
 
-/// What `openssl` says of a certificate, without what differs from one to the next.
+/// Returns `openssl`'s description of a certificate, without the fields that differ between runs.
 fn described(path: &Path) -> Option<String> {
     let output = Command::new("openssl").args(["x509", "-noout", "-text", "-in"]).arg(path).output().ok()?;
     assert!(output.status.success(), "{}", stderr(&output));
@@ -137,7 +138,7 @@ fn certificates_are_laid_out_as_those_of_a_real_consul() {
         println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
-    let (ours, theirs) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let (ours, theirs) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let wishes: [&[&str]; 7] = [
         &["ca", "create"],
         &["cert", "create", "-server", "-node=n1", "-additional-dnsname=a.b", "-additional-ipaddress=10.0.0.1"],
@@ -168,7 +169,7 @@ fn certificates_are_laid_out_as_those_of_a_real_consul() {
         };
         assert_eq!(our, their, "{name}");
     }
-    // one make's authority signs and is verified by the other
+    // Each binary can sign with the CA that the other one created.
     let signed = ["cert", "create", "-server", "-domain=own", "-dc=mixed"];
     let output = run(BINARY, theirs.path(), &signed);
     assert!(output.status.success(), "{}", stderr(&output));

@@ -1,4 +1,4 @@
-//! The web UI in a real browser, with the words that a person reads (`docs/ui.md`).
+//! The web UI in a real browser, asserting on the visible text (`docs/ui.md`).
 
 use super::support::browser::{Browser, keys};
 use super::support::cluster::cluster_with;
@@ -13,12 +13,12 @@ fn register(agent: &TestAgent, node: &str, service: &str, status: &str, output: 
     let body = json!({
         "Node": node, "Address": "10.0.0.7",
         "Service": { "ID": format!("{service}-1"), "Service": service, "Port": 8443, "Tags": ["v2"], "Meta": { "team": "http://wiki.example/shop" } },
-        "Checks": [{ "Node": node, "CheckID": format!("{service}-http"), "Name": "answers", "ServiceID": format!("{service}-1"), "Status": status, "Output": output }],
+        "Checks": [{ "Node": node, "CheckID": format!("{service}-http"), "Name": "responds", "ServiceID": format!("{service}-1"), "Status": status, "Output": output }],
     });
     agent.put_ok("/v1/catalog/register", body.to_string());
 }
 
-/// Registers a node with a check of its own.
+/// Registers a node with a node-level check.
 #[track_caller]
 fn check_node(agent: &TestAgent, node: &str, status: &str, output: &str) {
     let check = json!({ "Node": node, "CheckID": "disk", "Name": "Disk usage", "Status": status, "Output": output });
@@ -31,19 +31,19 @@ fn the_first_page_says_what_is_broken_and_why_and_follows_the_world() {
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "passing", "200 OK");
     browser.open("/");
-    browser.see(&["Nothing is broken", "payments 1 healthy"]);
+    browser.see(&["No problems found", "payments 1 healthy"]);
     assert_eq!(browser.path(), "/ui/dc1/services");
 
     register(&agent, "web-2", "payments", "critical", "503: the pool is exhausted\nand more");
     browser.see(&[
-        "Broken now",
-        "payments 1 of 2 instances answers",
+        "Current problems",
+        "payments 1 of 2 instances responds",
         "web-2 503: the pool is exhausted",
         "payments 1 of 2 healthy",
     ]);
     assert!(!browser.text().contains("and more"), "the rest of the output is one click away");
     assert!(browser.run("return document.title", json!([])).as_str().unwrap().starts_with("✕ 1 · Services"));
-    browser.see(&["Registry: 1 of 1 server healthy, node1 leads since ", "answers since "]);
+    browser.see(&["Cluster: 1 of 1 server healthy, node1 is leader since ", "responds since "]);
     browser.run("const { now } = Date; Date.now = () => now.call(Date) + 14 * 60_000", json!([]));
     browser.press(&["/"]);
     browser.press(&["p"]);
@@ -52,15 +52,15 @@ fn the_first_page_says_what_is_broken_and_why_and_follows_the_world() {
     check_node(&agent, "web-1", "critical", "/var/lib is full");
     browser.see(&["web-1 Disk usage", "/var/lib is full Takes down payments 1 of 2", "payments 0 of 2 healthy"]);
     browser.click("payments");
-    browser.see(&["0 of 2 healthy", "10.0.0.7:8443", "and more", "answers since "]);
+    browser.see(&["0 of 2 healthy", "10.0.0.7:8443", "and more", "responds since "]);
     browser.click("web-1");
-    browser.see(&["critical 10.0.0.7", "Disk usage of the node since "]);
+    browser.see(&["critical 10.0.0.7", "Disk usage node check since "]);
 }
 
-/// Counts the rows that each step of the page makes. The worst is in `rowsAtOnce`.
-const COUNT_ROWS: &str = "window.rowsAtOnce = 0; \
+/// Records in `maxRowsPerUpdate` the largest number of rows added by one DOM update.
+const COUNT_ROWS: &str = "window.maxRowsPerUpdate = 0; \
     const rows = ({ addedNodes }) => [...addedNodes].flatMap(one => one.matches?.('li') ? one : [...(one.querySelectorAll?.('li') ?? [])]); \
-    new MutationObserver(all => { rowsAtOnce = Math.max(rowsAtOnce, all.flatMap(rows).length) }) \
+    new MutationObserver(all => { maxRowsPerUpdate = Math.max(maxRowsPerUpdate, all.flatMap(rows).length) }) \
         .observe(document.body, { childList: true, subtree: true })";
 
 #[test]
@@ -69,7 +69,7 @@ fn of_thousands_of_services_those_near_the_window_are_drawn() {
     let Some(browser) = Browser::start(&agent.address) else { return };
     let service = "{ Name: 'service-' + String(at).padStart(4, 0), Tags: ['v' + at % 7], Nodes: ['node-' + at % 50], Addresses: [], \
                    Meta: [], Instances: { Total: 1, Passing: 1, Warning: 0, Critical: 0, Maintenance: 0 } }";
-    browser.answer(
+    browser.stub_response(
         "internal/ui/overview",
         &format!(
             "{{ Problems: [], MoreProblems: 0, Services: Array.from({{ length: 5000 }}, (_, at) => ({service})) }}"
@@ -78,7 +78,7 @@ fn of_thousands_of_services_those_near_the_window_are_drawn() {
     browser.open("/ui/dc1/services");
     browser.see(&["all 5000", "service-0000"]);
     browser.run(COUNT_ROWS, json!([]));
-    // Where to, in parts of the page, and what is there.
+    // (scroll position as a fraction of the page, a service visible there)
     for (place, name) in [(0.5, "service-25"), (1.0, "service-4999"), (0.0, "service-0000"), (1.0, "service-4999")] {
         browser.run("scrollTo(0, document.documentElement.scrollHeight * arguments[0])", json!([place]));
         browser.see(&[name]);
@@ -88,7 +88,7 @@ fn of_thousands_of_services_those_near_the_window_are_drawn() {
         browser.press(&[key]);
     }
     browser.see(&["all 15", "service-0420", "service-4209"]);
-    let [at_once, all] = ["return rowsAtOnce", "return document.querySelectorAll('main li').length"]
+    let [at_once, all] = ["return maxRowsPerUpdate", "return document.querySelectorAll('main li').length"]
         .map(|script| browser.run(script, json!([])).as_u64().expect("a number"));
     assert!(at_once <= 100, "{at_once} rows were made in one step");
     assert_eq!(all, 15);
@@ -100,14 +100,14 @@ fn who_is_not_logged_in_is_not_told_that_all_is_well() {
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "critical", "503");
     browser.open("/ui/dc1/services");
-    browser.see(&["You are not logged in", "Secret of your token"]);
+    browser.see(&["You are not logged in", "Token secret ID"]);
     let (_, secret) = agent.token(r#"service "search" { policy = "read" }"#);
-    browser.fill("Secret of your token", &secret);
+    browser.fill("Token secret ID", &secret);
     browser.press(&[keys::ENTER]);
-    browser.see(&["Nothing that you may see is broken."]);
+    browser.see(&["No problems are visible to your token."]);
 }
 
-/// Two clusters as the reference lists them.
+/// Two peerings as Consul's API lists them.
 const PEERS: &str = r#"[
     { ID: '1', Name: 'cluster-02', State: 'ACTIVE', PeerID: '2', PeerServerName: 'server.dc1.consul', PeerServerAddresses: ['10.0.0.1:8300'],
       StreamStatus: { ImportedServices: ['billing'], ExportedServices: null, LastHeartbeat: new Date().toISOString(), LastReceive: null, LastSend: null },
@@ -119,11 +119,11 @@ const PEERS: &str = r#"[
 fn other_clusters_are_shown_with_what_they_lend_each_other() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
-    browser.answer("v1/peerings", PEERS);
+    browser.stub_response("v1/peerings", PEERS);
     browser.open("/ui/dc1/peers");
     browser.see(&[
-        "out of touch cluster-03 0 services imported, 2 exported",
-        "connected cluster-02 1 service imported, 0 exported heard ",
+        "failing cluster-03 0 services imported, 2 exported",
+        "connected cluster-02 1 service imported, 0 exported last contact ",
     ]);
     browser.click("cluster-02");
     browser.see(&["Imported billing", "lyon", "10.0.0.1:8300", "Remove…"]);
@@ -136,8 +136,8 @@ fn nodes_of_other_clusters_say_whose_they_are() {
     let Some(browser) = Browser::start(&agent.address) else { return };
     let node = "{ Node: 'billing-1', Address: '10.1.0.1', PeerName: 'west', Checks: [], \
                  Services: [{ ID: 'billing', Service: 'billing', Address: '', Port: 80 }] }";
-    browser.answer("internal/ui/nodes", &format!("[{node}]"));
-    browser.answer("internal/ui/node/billing-1?peer=west", node);
+    browser.stub_response("internal/ui/nodes", &format!("[{node}]"));
+    browser.stub_response("internal/ui/node/billing-1?peer=west", node);
     browser.open("/ui/dc1/nodes");
     browser.see(&["billing-1", "cluster west", "1 service"]);
     browser.click("billing-1");
@@ -175,18 +175,19 @@ fn the_filter_is_in_the_address_and_survives_the_way_back() {
     browser.see(&["search.service.consul"]);
 }
 
-/// Addresses of the reference's UI below `/ui`, words on the page that shows the same, and its own address where that is another one.
+/// A URL of Consul's UI below `/ui`, text on the equivalent page, and the URL that it redirects to,
+/// if any.
 const BOOKMARKS: &[(&str, &str, &str)] = &[
     ("/#/dc1/services/payments", "10.0.0.7:8443", "/dc1/services/payments"),
-    ("/settings", "Nothing is broken", "/dc1/services"),
-    ("/dc1", "Nothing is broken", "/dc1/services"),
+    ("/settings", "No problems found", "/dc1/services"),
+    ("/dc1", "No problems found", "/dc1/services"),
     ("/dc1/services/payments/instances", "10.0.0.7:8443", ""),
     ("/dc1/services/payments/instances/web-1/payments-1/health-checks", "200 OK", ""),
-    ("/dc1/routing-config/payments", "No config entry says otherwise", ""),
+    ("/dc1/routing-config/payments", "Default routing: no config entries apply", ""),
     ("/dc1/nodes/web-1/service-instances", "payments-1", ""),
     ("/dc1/kv/app/edit", "text, 4 bytes", "/dc1/kv/app"),
-    ("/dc1/kv/create", "Name, with its folder", "/dc1/kv/?new=1"),
-    ("/dc1/kv/app/create", "Name, with its folder", "/dc1/kv/app/?new=1"),
+    ("/dc1/kv/create", "Key path", "/dc1/kv/?new=1"),
+    ("/dc1/kv/app/create", "Key path", "/dc1/kv/app/?new=1"),
     ("/dc1/overview/server-status", "Autopilot", ""),
 ];
 
@@ -243,8 +244,8 @@ fn a_node_shows_its_checks_services_and_sessions() {
     browser.see(&["critical 10.0.0.7", "0 of 480 GB free", "1 service", "postgres-1", "replication is 40 s behind"]);
     browser.open("/ui/dc1/nodes/node1/lock-sessions");
     browser.see(&["1 session", "backup", "600s"]);
-    browser.click("End…");
-    browser.click("End the session");
+    browser.click("Destroy…");
+    browser.click("Destroy session");
     browser.miss(&["backup"]);
     browser.open("/ui/dc1/nodes/nothing");
     browser.see(&["There is no such node"]);
@@ -258,9 +259,9 @@ fn an_agent_that_is_away_is_mentioned_and_its_return_noticed() {
     browser.open("/ui/dc1/services");
     browser.see(&["payments"]);
     agent.kill();
-    browser.see(&["The agent does not answer.", "what you see is old", "payments"]);
+    browser.see(&["The agent is not responding.", "the data shown is stale", "payments"]);
     agent.restart();
-    browser.miss(&["does not answer"]);
+    browser.miss(&["not responding"]);
     register(&agent, "web-1", "billing", "passing", "");
     browser.see(&["billing"]);
 }
@@ -273,10 +274,10 @@ fn without_a_leader_the_page_shows_what_the_servers_still_know() {
     cluster.servers[0].put_ok("/v1/kv/last", "1");
     cluster.wait_replicated("last", "1");
     cluster.servers[1].kill();
-    wait_until("nobody leads", || cluster.servers[0].get("/v1/status/leader").text().trim() == "\"\"");
+    wait_until("no leader", || cluster.servers[0].get("/v1/status/leader").text().trim() == "\"\"");
     browser.open("/ui/dc1/services");
-    browser.see(&["No server leads", "payments 1 healthy"]);
-    browser.miss(&["Nothing is broken"]);
+    browser.see(&["No cluster leader", "payments 1 healthy"]);
+    browser.miss(&["No problems found"]);
 }
 
 #[test]
@@ -284,7 +285,7 @@ fn many_tabs_stay_alive() {
     let agent = dev().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     register(&agent, "web-1", "payments", "passing", "");
-    // browsers open six connections to a host, for all tabs together
+    // Browsers allow six connections per host, shared by all tabs.
     for _ in 0..8 {
         browser.new_tab();
         browser.open("/ui/dc1/services");
@@ -292,7 +293,7 @@ fn many_tabs_stay_alive() {
     }
 }
 
-/// A key, its value and how it must be written in addresses.
+/// Unusual keys and their form in URLs.
 const ODD_KEYS: &[(&str, &str)] = &[
     ("a b/100% sure?#x", "a%20b/100%25%20sure%3F%23x"),
     ("a//b", "a//b"),
@@ -312,17 +313,17 @@ fn keys_are_edited_without_hurting_bytes_or_other_people() {
     assert_eq!(browser.path(), "/ui/dc1/kv/app/greeting");
     browser.click("Edit");
     browser.fill("Value of app/greeting", "one\nthree\n");
-    browser.see(&["What changes", "- two", "+ three"]);
+    browser.see(&["Changes", "- two", "+ three"]);
     browser.click("Save");
     browser.see(&["Saved"]);
-    assert_eq!(stored(), "one\r\nthree\r\n", "line ends are those of before");
+    assert_eq!(stored(), "one\r\nthree\r\n", "line endings are preserved");
     assert_eq!(agent.get("/v1/kv/app/greeting").json()[0]["Flags"], 7);
 
     browser.click("Edit");
     browser.fill("Value of app/greeting", "mine\n");
     put("theirs\r\n");
-    browser.see(&["Somebody has changed this key", "+ theirs"]);
-    browser.click("Go on with mine");
+    browser.see(&["This key was modified", "+ theirs"]);
+    browser.click("Keep my draft");
     browser.see(&["- theirs", "+ mine"]);
     browser.click("Save");
     browser.see(&["text, 6 bytes"]);
@@ -335,7 +336,7 @@ fn keys_are_edited_without_hurting_bytes_or_other_people() {
     browser.see(&["Close"]);
     browser.run(quick, json!(["the last word too"]));
     browser.see(&["text, 17 bytes"]);
-    assert_eq!(stored(), "the last word too", "saved before what is typed was drawn");
+    assert_eq!(stored(), "the last word too", "input is saved even before it is rendered");
 
     for (key, path) in ODD_KEYS {
         let escaped: String = key.bytes().map(|byte| format!("%{byte:02X}")).collect();
@@ -345,7 +346,7 @@ fn keys_are_edited_without_hurting_bytes_or_other_people() {
     }
     agent.put_ok("/v1/kv/logo", [0, 255, 13, 10]);
     browser.open("/ui/dc1/kv/logo");
-    browser.see(&["binary, 4 bytes", "00 ff 0d 0a", "Replace by a file"]);
+    browser.see(&["binary, 4 bytes", "00 ff 0d 0a", "Replace with a file"]);
     assert!(!browser.text().contains("Edit"));
 }
 
@@ -356,7 +357,7 @@ fn names_made_of_dots_are_names_and_no_directions() {
     for name in [".", ".."] {
         register(&agent, name, name, "warning", &format!("output of {name}"));
         agent.put_ok(&format!("/v1/kv/{}", name.replace('.', "%2E")), format!("value of {name}"));
-        for (page, words) in [("services", "Reach it"), ("nodes", "10.0.0.7"), ("kv", "value of")] {
+        for (page, words) in [("services", "How to connect"), ("nodes", "10.0.0.7"), ("kv", "value of")] {
             browser.open(&format!("/ui/dc1/{page}"));
             browser.click(name);
             let words = if page == "kv" { format!("{words} {name}") } else { words.to_owned() };
@@ -385,9 +386,9 @@ fn folders_of_keys_are_searched_made_renamed_and_removed() {
     browser.open("/ui/dc1/kv");
     browser.see(&["app/", "other"]);
     browser.click("app/");
-    browser.see(&["b/", "Delete folder…"]);
+    browser.see(&["b/", "Delete prefix…"]);
     browser.click("New key");
-    browser.fill("Name, with its folder", "app/new");
+    browser.fill("Key path", "app/new");
     browser.fill("Value", "fresh");
     browser.click("Create");
     browser.see(&["text, 5 bytes", "fresh"]);
@@ -395,20 +396,20 @@ fn folders_of_keys_are_searched_made_renamed_and_removed() {
 
     browser.click("app");
     browser.click("New key");
-    browser.fill("Name, with its folder", "app/a");
+    browser.fill("Key path", "app/a");
     browser.click("Create");
-    browser.see(&["app/a is there already. Nothing is changed."]);
+    browser.see(&["app/a already exists. Nothing was changed."]);
     browser.click("Cancel");
 
-    browser.click("Rename folder…");
-    browser.see(&["3 keys with new names"]);
-    browser.fill("New name, with the folder that it is in", "moved");
+    browser.click("Rename prefix…");
+    browser.see(&["3 keys will be renamed"]);
+    browser.fill("New prefix", "moved");
     browser.click("Rename");
     browser.see(&["moved/", "b/", "new"]);
     assert_eq!(agent.get("/v1/kv/?keys").json(), json!(["moved/a", "moved/b/c", "moved/new", "other"]));
-    browser.click("Delete folder…");
+    browser.click("Delete prefix…");
     browser.click("Delete 3 keys");
-    browser.see(&["moved/ is gone"]);
+    browser.see(&["Deleted moved/"]);
     assert_eq!(agent.get("/v1/kv/?keys").json(), json!(["other"]));
 }
 
@@ -419,29 +420,29 @@ fn a_wrong_token_is_no_dead_end() {
     let (_, reader) = agent.token(r#"key_prefix "" { policy = "read" }"#);
     agent.put_ok("/v1/kv/colour", "blue");
     browser.open("/ui/dc1/kv/colour");
-    browser.see(&["lacks permission 'key:read' on \"colour\"", "Secret of your token"]);
-    browser.fill("Secret of your token", "wrong");
+    browser.see(&["lacks permission 'key:read' on \"colour\"", "Token secret ID"]);
+    browser.fill("Token secret ID", "wrong");
     browser.press(&[keys::ENTER]);
     browser.see(&["No token has this secret."]);
-    browser.fill("Secret of your token", &reader);
+    browser.fill("Token secret ID", &reader);
     browser.press(&[keys::ENTER]);
     browser.see(&["text, 4 bytes", "blue"]);
     browser.miss(&["Edit", "Delete"]);
     let stored = browser.run("return [localStorage.length, sessionStorage.length]", json!([]));
-    assert_eq!(stored, json!([0, 1]), "it ends with the tab unless somebody wants to stay");
+    assert_eq!(stored, json!([0, 1]), "the token is in session storage by default");
 
     let (accessor, writer) = agent.token(r#"key_prefix "" { policy = "write" }"#);
     browser.press(&["?"]);
     browser.press(&[keys::ESCAPE]);
     browser.run("document.querySelector('.account').click()", json!([]));
     browser.click("Use another token");
-    browser.fill("Secret of your token", &writer);
+    browser.fill("Token secret ID", &writer);
     browser.press(&[keys::ENTER]);
     browser.see(&["Edit", "Delete"]);
 
     agent.delete(&format!("/v1/acl/token/{accessor}"));
     browser.open("/ui/dc1/kv/colour");
-    browser.see(&["Your token is not valid any more", "Secret of your token"]);
+    browser.see(&["Your token is no longer valid", "Token secret ID"]);
 }
 
 #[test]
@@ -449,12 +450,12 @@ fn access_is_granted_with_words_that_the_editor_knows() {
     let agent = dev().acl().start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     browser.open("/ui/dc1/acls/policies/create");
-    browser.fill("Secret of your token", MANAGEMENT);
+    browser.fill("Token secret ID", MANAGEMENT);
     browser.press(&[keys::ENTER]);
     browser.see(&["New policy"]);
     browser.fill("Name", "shop");
     browser.fill("Rules", "sevice \"shop\" { policy = \"write\" }");
-    browser.see(&["Line 1: nothing is called sevice"]);
+    browser.see(&["Line 1: unknown keyword sevice"]);
     browser.fill("Rules", "");
     browser.click("service");
     for key in ["s", "h", "o", "p"] {
@@ -465,15 +466,15 @@ fn access_is_granted_with_words_that_the_editor_knows() {
     assert_eq!(agent.get("/v1/acl/policy/name/shop").json()["Rules"], "service \"shop\" {\n  policy = \"write\"\n}\n");
 
     browser.open("/ui/dc1/acls/tokens/create");
-    browser.fill("What it is for", "the shop");
+    browser.fill("Description", "the shop");
     browser.choose("Policies", "shop");
     browser.click("Create");
-    browser.see(&["Accessor ID", "What may this token do?"]);
-    browser.fill("Its name", "shop");
-    browser.click("Ask");
+    browser.see(&["Accessor ID", "Check permissions"]);
+    browser.fill("Resource name", "shop");
+    browser.click("Check");
     browser.see(&["may read may write service shop"]);
-    browser.fill("Its name", "bank");
-    browser.click("Ask");
+    browser.fill("Resource name", "bank");
+    browser.click("Check");
     browser.see(&["may not read may not write service bank"]);
     browser.click("Tokens");
     browser.see(&["the shop", "Initial Management Token"]);
@@ -484,12 +485,13 @@ fn the_servers_page_tells_the_leader_and_what_may_still_fail() {
     let agent = server().arg("-ui").start();
     let Some(browser) = Browser::start(&agent.address) else { return };
     browser.open("/ui/dc1/overview/server-status");
-    browser.see(&["1 of 1 server healthy", "node1 leader", "everything stops"]);
+    browser.see(&["1 of 1 server healthy", "node1 leader", "the cluster is unavailable"]);
     browser.click("Download a snapshot");
-    browser.see(&["The snapshot is among your downloads"]);
+    browser.see(&["Snapshot downloaded"]);
 }
 
-/// Lets requests below `/below/` through to the agent and nothing else, as a reverse proxy does.
+/// Starts a reverse proxy that forwards only requests under `/below/` to the agent, and returns its
+/// address.
 fn proxy(agent: &str) -> String {
     let address = own_address();
     let listener = std::net::TcpListener::bind((address.as_str(), 8500)).expect("the address is free");
@@ -559,27 +561,27 @@ fn what_is_registered_is_never_markup() {
     assert_eq!(browser.run("return document.images.length", json!([])), 0);
 }
 
-/// Pages that are looked at for what keeps people out, with words that tell that they are there.
+/// Pages to audit for accessibility, each with text that shows that it has loaded.
 const PAGES: &[(&str, &str)] = &[
-    ("services", "Broken now"),
+    ("services", "Current problems"),
     ("services/payments/instances/web-1/payments-1", "payments.service.consul"),
     ("nodes", "web-1"),
     ("nodes/web-1", "payments-1"),
     ("kv/", "colour"),
     ("kv/colour", "blue"),
-    ("kv/?new=1", "Name, with its folder"),
-    ("intentions", "Nobody else may call payments"),
-    ("intentions/create", "Who is called"),
-    ("intentions/*/payments", "Why"),
-    ("services/payments/intentions", "Ask about a caller"),
-    ("services/payments/topology", "Called by"),
-    ("services/payments/routing", "No config entry says otherwise"),
+    ("kv/?new=1", "Key path"),
+    ("intentions", "No other service may call payments"),
+    ("intentions/create", "Destination service"),
+    ("intentions/*/payments", "Description"),
+    ("services/payments/intentions", "Check a source service"),
+    ("services/payments/topology", "Downstreams"),
+    ("services/payments/routing", "Default routing: no config entries apply"),
     ("peers/cluster-02", "lyon"),
     ("overview", "Autopilot"),
     ("acls/tokens", "Initial Management Token"),
     ("acls/policies", "global-management"),
     ("acls/policies/create", "New policy"),
-    ("nothing", "No such page"),
+    ("nothing", "Page not found"),
 ];
 
 #[test]
@@ -590,7 +592,7 @@ fn everybody_can_read_and_reach_everything_in_both_themes_and_on_a_phone() {
     agent.put_ok("/v1/kv/colour", "blue");
     agent.put_ok("/v1/connect/intentions/exact?source=*&destination=payments", r#"{"Action": "deny"}"#);
     browser.log_in();
-    browser.answer("v1/peerings", PEERS);
+    browser.stub_response("v1/peerings", PEERS);
     for (width, theme) in [(1280, "light"), (1280, "dark"), (375, "light")] {
         let size = json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": width < 600 });
         browser.command("Emulation.setDeviceMetricsOverride", size);
@@ -607,7 +609,7 @@ fn everybody_can_read_and_reach_everything_in_both_themes_and_on_a_phone() {
     }
 }
 
-/// Controls that a screen reader has no words for.
+/// Returns the controls that have no accessible name.
 fn without_name(browser: &Browser) -> Vec<Value> {
     const CONTROLS: &[&str] = &["button", "link", "textbox", "searchbox", "combobox", "checkbox", "listbox"];
     let tree = browser.command("Accessibility.getFullAXTree", json!({}));

@@ -1,17 +1,18 @@
-//! How an agent serves the web UI: files, the page, headers, other paths and folders (`docs/ui.md`).
+//! How an agent serves the web UI: static files, the index page, headers, custom paths and
+//! `ui_config.dir` (`docs/ui.md`).
 
 use crate::support::*;
 use flate2::read::GzDecoder;
 use std::io::Read;
 
-/// What the page finds in its head.
+/// Returns the settings embedded in the page's head.
 fn settings(page: &str) -> serde_json::Value {
     let (_, rest) = page.split_once("<meta name=\"settings\" content=\"").expect("settings");
     let (text, _) = rest.split_once("\">").expect("their end");
     serde_json::from_str(&text.replace("&quot;", "\"").replace("&amp;", "&")).expect("JSON")
 }
 
-/// A style sheet of the page.
+/// Returns the path of one of the page's stylesheets.
 fn sheet(agent: &TestAgent) -> String {
     let page = agent.get("/ui/").text();
     let name = regex::Regex::new(r#"href="([^"]+\.css)""#).expect("a pattern").captures(&page).expect("a style sheet");
@@ -21,7 +22,7 @@ fn sheet(agent: &TestAgent) -> String {
 #[test]
 fn every_address_below_the_ui_gives_a_file_or_the_page() {
     let agent = dev().arg("-datacenter=lab").start();
-    // Target, status, content type, the way to the root.
+    // (target, status, content type, expected `<base href>`)
     let cases = [
         ("/ui/", 200, "text/html; charset=utf-8", "./"),
         ("/ui/index.html", 200, "text/html; charset=utf-8", "./"),
@@ -67,14 +68,14 @@ fn browsers_get_files_compressed_once_and_under_a_strict_policy() {
         let others = ["x-content-type-options", "cache-control", "referrer-policy"].map(|name| answer.header(name));
         assert_eq!(others, [Some("nosniff"), Some("no-cache"), Some("no-referrer")], "{target}");
     }
-    assert_eq!(agent.get("/v1/status/leader").header("content-security-policy"), None, "the API is as it was");
+    assert_eq!(agent.get("/v1/status/leader").header("content-security-policy"), None, "the API gets no CSP header");
 }
 
 #[test]
 fn a_folder_takes_the_place_of_the_built_in_pages() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let files = folder.path().join("pages");
-    std::fs::create_dir(&files).expect("made");
+    std::fs::create_dir(&files).expect("created");
     std::fs::write(folder.path().join("secret.txt"), "secret").expect("written");
     let agent = dev().arg(format!("-ui-dir={}", files.display())).start();
     let missing = agent.get("/ui/");

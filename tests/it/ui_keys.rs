@@ -1,4 +1,5 @@
-//! Whole folders of keys, locks, and logins by an auth method, in a real browser (`docs/ui.md`).
+//! KV import and export, locks, and auth method logins in the web UI, in a real browser
+//! (`docs/ui.md`).
 
 use crate::support::browser::{Browser, keys};
 use crate::support::jwt::{Signer, now};
@@ -6,7 +7,7 @@ use crate::support::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Keys and values that programs along the way like to change.
+/// Returns keys and values that are easily altered by URL or text encoding.
 fn odd_entries() -> BTreeMap<String, Vec<u8>> {
     let entries: &[(&str, &[u8])] = &[
         ("app/binary", &[0, 255, 254, 13, 10, 128]),
@@ -20,7 +21,7 @@ fn odd_entries() -> BTreeMap<String, Vec<u8>> {
     entries.iter().map(|(key, value)| ((*key).to_owned(), value.to_vec())).collect()
 }
 
-/// Path of a key in the API.
+/// Returns the API path of a key.
 fn path_of(key: &str) -> String {
     let escaped: String = key.bytes().map(|byte| format!("%{byte:02X}")).collect();
     format!("/v1/kv/{escaped}")
@@ -33,7 +34,7 @@ fn a_folder_is_exported_and_imported_byte_for_byte() {
     for (key, value) in odd_entries() {
         agent.put_ok(&format!("{}?flags=42", path_of(&key)), value);
     }
-    let downloads = tempfile::tempdir().expect("a folder");
+    let downloads = tempfile::tempdir().expect("a directory");
     browser.download_to(downloads.path());
     browser.open("/ui/dc1/kv/app/");
     browser.see(&["windows 10 bytes", "binary 6 bytes"]);
@@ -51,14 +52,14 @@ fn a_folder_is_exported_and_imported_byte_for_byte() {
     browser.see(&["windows 8 bytes"]);
     browser.miss(&["binary"]);
     browser.choose_file("Import…", &file);
-    browser.see(&["New: 6. Changed: 1. The same already: 0.", "Written over: app/windows."]);
+    browser.see(&["New: 6. Changed: 1. Unchanged: 0.", "Will overwrite: app/windows."]);
     browser.click("Import");
     browser.see(&["Imported", "binary 6 bytes"]);
     for (key, value) in odd_entries() {
         assert_eq!(agent.get(&format!("{}?raw", path_of(&key))).body, value, "{key}");
         assert_eq!(agent.get(&path_of(&key)).json()[0]["Flags"], 42, "{key}");
     }
-    // what the command line exports is the same
+    // The CLI exports the same JSON.
     let by_command = agent.cli_ok(&["kv", "export", "app/"]);
     assert_eq!(
         serde_json::from_str::<Value>(&by_command).expect("JSON"),
@@ -82,8 +83,8 @@ fn locks_lead_to_their_sessions_and_sessions_to_their_locks() {
     browser.see(&["text, 5 bytes", "locked by backup on node1"]);
 
     browser.open("/ui/dc1/kv?filter=TAPE");
-    browser.see(&["No name in this folder fits"]);
-    browser.click("Search names and values of 2 keys below here");
+    browser.see(&["No key at this level matches"]);
+    browser.click("Search names and values of 2 keys under this prefix");
     browser.see(&["1 key with “TAPE”", "jobs/nightly/state waits for the tape"]);
 }
 
@@ -104,22 +105,22 @@ fn who_has_no_token_logs_in_by_an_auth_method_and_out_again() {
         json!({ "iss": "https://people.example", "aud": "tribune", "name": "anna", "iat": now(), "exp": now() + 600 });
 
     browser.open("/ui/dc1/kv/colour");
-    browser.click("With an auth method");
+    browser.click("Use an auth method");
     browser.fill("Auth method", "people");
-    browser.fill("Credential, for example a JSON web token", &Signer::new().token(&claims));
+    browser.fill("Bearer token, for example a JWT", &Signer::new().token(&claims));
     browser.press(&[keys::ENTER]);
     browser.see(&["Log in"]);
-    wait_until("a refusal", || {
+    wait_until("an error message", || {
         browser.run("return document.querySelector('[role=alert]')?.innerText ?? ''", json!([])) != ""
     });
-    browser.fill("Credential, for example a JSON web token", &signer.token(&claims));
+    browser.fill("Bearer token, for example a JWT", &signer.token(&claims));
     browser.press(&[keys::ENTER]);
     browser.see(&["text, 4 bytes", "blue"]);
     let tokens = || agent.get("/v1/acl/tokens?authmethod=people").json().as_array().map(Vec::len);
     assert_eq!(tokens(), Some(1));
     browser.run("document.querySelector('.account').click()", json!([]));
-    browser.see(&["Logged in by people"]);
+    browser.see(&["Issued by people"]);
     browser.click("Log out");
     browser.see(&["lacks permission 'key:read'"]);
-    assert_eq!(tokens(), Some(0), "a token that a login made ends with it");
+    assert_eq!(tokens(), Some(0), "logout deletes the login token");
 }

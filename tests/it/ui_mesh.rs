@@ -1,10 +1,10 @@
-//! The pages of the mesh in a real browser: intentions, who calls whom, where requests go (`docs/ui.md`).
+//! The service mesh pages in a real browser: intentions, topology and routing (`docs/ui.md`).
 
 use crate::support::browser::{Browser, keys};
 use crate::support::*;
 use serde_json::json;
 
-/// A service with a proxy that leads to others.
+/// Registers a service with a sidecar that has these upstreams.
 #[track_caller]
 fn register(agent: &TestAgent, name: &str, upstreams: &[&str]) {
     let upstreams: Vec<_> = upstreams
@@ -32,23 +32,23 @@ fn intentions_are_read_made_asked_about_and_deleted() {
     register(&agent, "db", &[]);
     write(&agent, json!({ "Kind": "service-defaults", "Name": "db", "Protocol": "http" }));
     browser.open("/ui/dc1/intentions");
-    browser.see(&["There are no intentions.", "Calls that none of them is about are allowed."]);
+    browser.see(&["There are no intentions.", "Calls that match no intention are allowed."]);
     browser.click("New intention");
     browser.see(&["The name of a service, or *"]);
-    browser.fill("Who calls", "*");
-    browser.fill("Who is called", "db");
-    browser.click("not call it");
-    browser.fill("Why", "only by name");
+    browser.fill("Source service", "*");
+    browser.fill("Destination service", "db");
+    browser.click("Deny");
+    browser.fill("Description", "only by name");
     browser.click("Create");
-    browser.see(&["Nobody else may call db", "only by name", "precedence 8"]);
+    browser.see(&["No other service may call db", "only by name", "precedence 8"]);
 
     browser.click("New intention");
     browser.see(&["The name of a service, or *"]);
-    browser.fill("Who calls", "web");
-    browser.fill("Who is called", "db");
-    browser.click("send it some requests");
+    browser.fill("Source service", "web");
+    browser.fill("Destination service", "db");
+    browser.click("Use L7 permissions");
     browser.fill("Path", "/v1/");
-    browser.fill("Methods, or all", "get, head");
+    browser.fill("Methods (default: all)", "get, head");
     browser.click("Add a header");
     browser.fill("Header", "x-team");
     browser.fill("Value", "shop");
@@ -62,37 +62,37 @@ fn intentions_are_read_made_asked_about_and_deleted() {
     let http = &stored["Permissions"][0]["HTTP"];
     assert_eq!((&http["PathPrefix"], &http["Methods"]), (&json!("/v1/"), &json!(["GET", "HEAD"])), "{stored}");
 
-    browser.fill("Who calls", "api");
-    browser.fill("Who is called", "db");
-    browser.click("Ask");
-    browser.see(&["No, api may not call db. What decides: Nobody else may call db"]);
-    browser.fill("Who calls", "web");
-    browser.click("Ask");
+    browser.fill("Source service", "api");
+    browser.fill("Destination service", "db");
+    browser.click("Check");
+    browser.see(&["No, api may not call db. Matching intention: No other service may call db"]);
+    browser.fill("Source service", "web");
+    browser.click("Check");
     browser.see(&["It depends on the request."]);
 
-    // the reference's address of the same thing
+    // The URL of this intention in Consul's UI.
     browser.open("/ui/dc1/services/db/intentions/default:default:web:default:default:db");
     browser.see(&["web may send some requests to db"]);
-    browser.click("call it");
+    browser.click("Allow");
     agent.put_ok("/v1/connect/intentions/exact?source=web&destination=db", r#"{"Action": "deny"}"#);
     browser.click("Save");
-    browser.see(&["Somebody else has changed it"]);
+    browser.see(&["the intention was modified"]);
     browser.open("/ui/dc1/intentions/web/db");
     browser.see(&["web may not call db"]);
-    browser.click("call it");
+    browser.click("Allow");
     browser.click("Save");
     browser.see(&["web may call db"]);
     assert_eq!(agent.get("/v1/connect/intentions/exact?source=web&destination=db").json()["Action"], "allow");
-    browser.click("Nobody else may call db");
+    browser.click("No other service may call db");
     browser.click("Delete…");
     browser.click("Delete");
-    browser.miss(&["Nobody else"]);
+    browser.miss(&["No other service"]);
     browser.see(&["web may call db"]);
 
     let sources = json!([{ "Name": "web", "Action": "deny" }]);
     write(&agent, json!({ "Kind": "service-intentions", "Name": "a/b", "Sources": sources }));
     browser.click("web may not call a/b");
-    browser.see(&["There is a slash in a name.", "tribune config read -kind service-intentions -name a/b"]);
+    browser.see(&["A service name contains a slash.", "tribune config read -kind service-intentions -name a/b"]);
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_service_shows_who_calls_it_whom_it_calls_and_whether_they_may() {
     agent.put_ok("/v1/connect/intentions/exact?source=*&destination=payments", r#"{"Action": "deny"}"#);
     browser.open("/ui/dc1/services/shop/topology");
     browser.see(&[
-        "Called by No service of the mesh is known",
+        "Downstreams No known downstream services",
         "payments 1 instance denied",
         "search 1 instance allowed by default",
     ]);
@@ -113,11 +113,11 @@ fn a_service_shows_who_calls_it_whom_it_calls_and_whether_they_may() {
     browser.click("payments");
     browser.see(&["shop 1 instance denied"]);
     browser.open("/ui/dc1/services/payments/intentions");
-    browser.see(&["Who may call it", "Nobody else may call payments"]);
+    browser.see(&["As destination", "No other service may call payments"]);
     agent.put_ok("/v1/connect/intentions/exact?source=shop&destination=payments", r#"{"Action": "allow"}"#);
     browser.see(&["shop may call payments"]);
     browser.click("Topology");
-    browser.see(&["shop 1 instance allowed listed by a proxy"]);
+    browser.see(&["shop 1 instance allowed configured upstream"]);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn the_way_of_requests_is_told_with_what_is_healthy_at_its_end() {
     register(&agent, "web", &[]);
     register(&agent, "api", &[]);
     browser.open("/ui/dc1/services/web/routing");
-    browser.see(&["protocol tcp", "web 1 healthy", "No config entry says otherwise."]);
+    browser.see(&["protocol tcp", "web 1 healthy", "Default routing: no config entries apply."]);
 
     write(&agent, json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "protocol": "http" } }));
     write(
@@ -144,13 +144,13 @@ fn the_way_of_requests_is_told_with_what_is_healthy_at_its_end() {
     browser.see(&[
         "protocol http",
         "GET, path begins with /api",
-        "the beginning of the path becomes /",
+        "prefix rewritten to /",
         "api 1 healthy",
         "all other requests",
-        "90 % of them",
-        "10 % of them",
+        "90 % of requests",
+        "10 % of requests",
         "v2 no instance in the mesh",
-        "while none of these is healthy",
+        "failover if none is healthy",
         "tribune config read -kind service-router -name web",
     ]);
 }
@@ -169,7 +169,7 @@ fn the_pages_of_the_mesh_are_used_without_a_pointer() {
     }
     browser.see(&["web may call db", "Delete…"]);
     assert_eq!(browser.path(), "/ui/dc1/intentions/web/db");
-    // to the choice, to the next one, and saved
+    // Focus the selected radio button, select the next one, and save.
     browser.run("document.querySelector('input:checked').focus()", json!([]));
     browser.press(&[keys::DOWN]);
     browser.press(&[keys::ENTER]);

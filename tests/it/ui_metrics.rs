@@ -1,4 +1,4 @@
-//! What the web UI learns from Prometheus, and what the agent keeps to itself (`docs/ui.md`).
+//! UI metrics: the Prometheus proxy, its allowlist, and custom metrics providers (`docs/ui.md`).
 
 use crate::support::browser::Browser;
 use crate::support::small_server::serve;
@@ -6,7 +6,8 @@ use crate::support::*;
 use serde_json::json;
 use std::sync::mpsc::{Receiver, channel};
 
-/// Something that stands for Prometheus: its address, and the first lines of what it is asked with their keys.
+/// Starts a mock Prometheus. Returns its URL and a channel of request lines with their credential
+/// headers.
 fn store() -> (String, Receiver<(String, String)>) {
     let (tell, asked) = channel();
     let url = serve(move |question| {
@@ -23,7 +24,7 @@ fn store() -> (String, Receiver<(String, String)>) {
     (format!("{url}/prom"), asked)
 }
 
-/// An agent beside it.
+/// Starts a mock Prometheus and an agent that proxies to it.
 fn world(settings: &str) -> (TestAgent, Receiver<(String, String)>) {
     let (url, asked) = store();
     let proxy = format!("base_url = \"{url}\" add_headers = [{{ name = \"X-Key\" value = \"secret\" }}] {settings}");
@@ -35,7 +36,7 @@ fn world(settings: &str) -> (TestAgent, Receiver<(String, String)>) {
 fn the_agent_asks_for_opened_paths_alone_and_trusts_no_answer() {
     let open = ["query", "moved", "large", "wrong"].map(|name| format!("\"/api/v1/{name}\"")).join(", ");
     let (agent, asked) = world(&format!("path_allowlist = [{open}]"));
-    // What follows the endpoint, status, a part of the answer.
+    // (path after the endpoint, status, substring of the body)
     let cases = [
         ("api/v1/query?query=up%7B%7D&dc=dc1", 200, "25"),
         ("api//v1/./query", 200, "25"),
@@ -43,8 +44,8 @@ fn the_agent_asks_for_opened_paths_alone_and_trusts_no_answer() {
         ("api/v1/admin", 403, "/api/v1/admin is not in ui_config.metrics_proxy.path_allowlist"),
         ("api/v1/x/../query", 400, "Invalid path."),
         ("api/v1/x/%2e%2e/query", 400, "Invalid path."),
-        ("api/v1/moved", 502, "no usable answer"),
-        ("api/v1/large", 502, "no usable answer"),
+        ("api/v1/moved", 502, "failed to fetch metrics"),
+        ("api/v1/large", 502, "failed to fetch metrics"),
     ];
     for (path, status, text) in cases {
         let answer = agent.get(&format!("/v1/internal/ui/metrics-proxy/{path}"));
@@ -54,17 +55,17 @@ fn the_agent_asks_for_opened_paths_alone_and_trusts_no_answer() {
     let seen: Vec<_> = asked.try_iter().collect();
     assert_eq!(seen[0], ("GET /prom/api/v1/query?query=up%7B%7D HTTP/1.1".to_owned(), "secret".to_owned()));
     assert_eq!(seen.len(), 5, "{seen:?}");
-    assert!(agent.log().contains("it answers with status 302") && agent.log().contains("larger than 1048576 bytes"));
+    assert!(agent.log().contains("provider responded with status 302") && agent.log().contains("larger than 1048576 bytes"));
 }
 
-/// A provider of somebody's own, which also tries to get at what is not for it.
+/// A custom metrics provider that also probes for data outside its sandbox.
 const PROVIDER: &str = r#"
 const provider = {
     init(options) { this.options = options },
     async serviceRecentSummarySeries(datacenter, namespace, service, protocol) {
-        const answer = await this.options.fetch('/api/v1/query?query=' + service);
-        const { data } = await answer.json();
-        return { unitSuffix: ' rps', labels: { Total: 'all', Good: 'answered' }, data: [{ time: 1, Good: data.result[0].values[1][1] }] };
+        const response = await this.options.fetch('/api/v1/query?query=' + service);
+        const { data } = await response.json();
+        return { unitSuffix: ' rps', labels: { Total: 'all', Good: 'successful' }, data: [{ time: 1, Good: data.result[0].values[1][1] }] };
     },
     async serviceRecentSummaryStats() {
         const { status } = await this.options.fetch('../../../kv/secret');
@@ -77,7 +78,7 @@ window.consul.registerMetricsProvider('own', provider) // no end of line"#;
 #[test]
 fn a_provider_of_ones_own_is_asked_and_sees_no_token() {
     let (url, _asked) = store();
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let script = folder.path().join("own.js");
     std::fs::write(&script, PROVIDER).expect("written");
     let config = format!(
@@ -102,5 +103,5 @@ fn the_page_of_a_service_shows_its_requests_and_errors() {
     agent.put_ok("/v1/catalog/register", r#"{"Node": "a", "Address": "10.0.0.7", "Service": {"Service": "web"}}"#);
     browser.log_in();
     browser.open("/ui/dc1/services/web");
-    browser.see(&["Traffic", "25 a second", "2.0 % are answered with 5xx"]);
+    browser.see(&["Traffic", "25 per second", "2.0 % of responses are 5xx"]);
 }

@@ -1,19 +1,20 @@
-//! Watches of an agent's configuration: what a reload changes about them, and how their handlers end.
+//! Watches in the agent configuration: behavior across reloads, and the lifetime of handlers.
 
 use crate::support::*;
 use std::fs;
 use std::path::PathBuf;
 
-/// An agent that writes what its handlers do into files of its folder.
+/// An agent whose watch handlers write to files in a temporary directory.
 struct Watching {
     agent: TestAgent,
     folder: tempfile::TempDir,
 }
 
 impl Watching {
-    /// `@` in the configuration is the folder, `ADDRESS` that of the agent.
+    /// Starts the agent. In `config`, `@` stands for the directory and `ADDRESS` for the agent's
+    /// address.
     fn start(config: &str) -> Watching {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let address = own_address();
         let config = filled(config, &folder, &address);
         let agent = dev().address(&address).file("watches.hcl", &config).start();
@@ -42,12 +43,13 @@ fn filled(config: &str, folder: &tempfile::TempDir, address: &str) -> String {
     config.replace('@', &folder.path().display().to_string()).replace("ADDRESS", address)
 }
 
-/// A configuration with these watches.
+/// Returns a configuration with these watches.
 fn all(watches: &[&str]) -> String {
     format!("watches = [{}]\n", watches.join(", "))
 }
 
-/// A watch of a key whose handler adds a line to a file; `more` is what its shell does before.
+/// Returns a key watch whose handler runs the shell commands `more` and then appends a line to
+/// `file`.
 fn watch(key: &str, file: &str, more: &str) -> String {
     format!(r#"{{ type = "key" key = "{key}" args = ["sh", "-c", "{more} echo run >>@/{file}"] }}"#)
 }
@@ -61,7 +63,7 @@ fn what_a_reload_does_not_change_goes_on() {
     wait_until("the first run", || watching.lines("key").len() == 1);
     watching.fire("1");
     wait_until("the first event", || watching.lines("events") == ["Payload\":\"MQ=="]);
-    // one is new, the others are as they were
+    // Add watches and leave the existing ones unchanged.
     let other = watch("other", "other", "");
     let late = event.replace("/events", "/late");
     watching.reload(&all(&[&other, &key, event, &late]));
@@ -71,8 +73,8 @@ fn what_a_reload_does_not_change_goes_on() {
     watching.fire("2");
     wait_until("the second event", || watching.lines("events") == ["Payload\":\"MQ==", "Payload\":\"Mg=="]);
     wait_until("the event of the late watch", || !watching.lines("late").is_empty());
-    assert_eq!(watching.lines("late"), ["Payload\":\"Mg=="], "what was before is not for it");
-    // and one that is gone stays gone
+    assert_eq!(watching.lines("late"), ["Payload\":\"Mg=="], "a new watch gets no earlier events");
+    // Removed watches stop firing.
     watching.reload(&all(&[&other]));
     watching.agent.put_ok("/v1/kv/k", "y");
     watching.agent.put_ok("/v1/kv/other", "y");
@@ -86,7 +88,7 @@ fn a_handler_ends_by_itself_also_when_it_reloads_the_agent() {
     let watching = Watching::start(&all(&[&watch("k", "done", &reloading)]));
     wait_until("the end of the handler", || watching.lines("done").len() == 1);
     assert_eq!(watching.lines("out"), ["Configuration reload triggered"]);
-    // one that runs while its watch is taken away
+    // A handler that is still running when its watch is removed.
     let slow = "echo begun >>@/begun; until test -e @/go; do sleep 0.1; done; echo much;";
     watching.reload(&all(&[&watch("k", "slow", slow)]));
     wait_until("the slow handler", || watching.lines("begun").len() == 1);

@@ -1,4 +1,5 @@
-//! Registrations at an agent whose checks once multiplied a token, their service, or the checks of another node.
+//! Regression tests for agent registrations whose checks amplified a token, their service, or the
+//! checks of another node.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The agent's own secrets, where a request's token is found, and agents that know tokens from their servers only.
+//! Agent tokens, token lookup order in a request, and token resolution on client agents.
 
 use super::FILTERED;
 use crate::support::cluster::cluster_with;
@@ -43,7 +43,7 @@ fn secrets_that_the_api_set_survive_a_restart_where_that_is_configured() {
     assert_eq!(agent.send_as("", "PUT", "/v1/kv/a", "1").status, 200);
     agent.restart();
     assert_eq!(agent.send_as("", "PUT", "/v1/kv/a", "2").status, 200);
-    let stored = std::fs::read_to_string(agent.dir.join("data/acl-tokens.json")).expect("kept");
+    let stored = std::fs::read_to_string(agent.dir.join("data/acl-tokens.json")).expect("the token file");
     assert_eq!(stored, format!("{{\"default\":\"{secret}\"}}"));
     agent.put_ok("/v1/agent/token/default", r#"{"Token":""}"#);
     assert_eq!(agent.send_as("", "PUT", "/v1/kv/a", "3").status, 403);
@@ -71,7 +71,7 @@ fn a_client_agent_asks_its_servers_and_refuses_as_they_do() {
     let server = &cluster.servers[0];
     let client = cluster.client("client1").acl().start();
     let (accessor, secret) = server.token(r#"agent "client1" { policy = "read" } key "a" { policy = "read" }"#);
-    wait_until("the client answers for itself", || client.send_as(&secret, "GET", "/v1/agent/self", "").status == 200);
+    wait_until("the client to resolve the token", || client.send_as(&secret, "GET", "/v1/agent/self", "").status == 200);
     let refused = client.send_as(&secret, "PUT", "/v1/agent/reload", "");
     let lacks = format!("Permission denied: token with AccessorID '{accessor}' lacks permission");
     assert_eq!((refused.status, refused.text()), (403, format!("{lacks} 'agent:write' on \"client1\"")));
@@ -79,7 +79,7 @@ fn a_client_agent_asks_its_servers_and_refuses_as_they_do() {
     assert_eq!(
         (refused.status, refused.text()),
         (403, format!("rpc error making call: {lacks} 'key:write' on \"a\"")),
-        "what crossed the wire says so"
+        "errors from a server have the RPC prefix"
     );
     let filtered = client.send_as(&secret, "GET", "/v1/catalog/nodes", "");
     assert_eq!((filtered.text().as_str(), filtered.header(FILTERED)), ("[]", Some("true")));
@@ -103,7 +103,7 @@ fn a_waiting_query_ends_for_a_token_that_is_taken_away() {
     std::thread::sleep(std::time::Duration::from_millis(300));
     assert_eq!(agent.delete(&format!("/v1/acl/token/{accessor}")).status, 200);
     agent.put_ok("/v1/kv/a", "2");
-    let answer = waiting.join().expect("no panic").expect("an answer");
+    let answer = waiting.join().expect("no panic").expect("a response");
     assert_eq!((answer.status, answer.text().as_str()), (403, "ACL not found"));
 }
 

@@ -1,4 +1,5 @@
-//! Who may do what: each row of [`table`] with each kind of token, against a server that denies by default.
+//! The ACL permission matrix: sends each row of [`table`] with each kind of token to a server with
+//! default deny.
 
 mod agents;
 mod hidden;
@@ -16,7 +17,8 @@ use std::time::{Duration, Instant};
 use table::{DnsQuery, GROUPS, Grant, LISTING, Missing, OK_OR_MISSING, QUESTIONS, Row, Withheld};
 use world::{MANAGEMENT, World};
 
-/// The kinds of tokens, in the order in which they are tried: what works comes last, so that nothing changes before.
+/// The kinds of token, in the order in which they are tried. The one that succeeds comes last, so
+/// the state does not change earlier.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Column {
     None,
@@ -28,20 +30,20 @@ enum Column {
     Exact,
 }
 
-/// Says that an answer would be longer for who may see more.
+/// The header that indicates that ACLs removed results from a response.
 const FILTERED: &str = "x-consul-results-filtered-by-acls";
 /// A secret that no token has.
 const UNKNOWN: &str = "1b6e2f3c-7d7a-4d1f-9a53-0e5d8c4b2a10";
-/// What an unknown, expired or foreign secret gets.
+/// The error for an unknown or expired secret, or one that is local to another datacenter.
 const NOT_FOUND: &str = "ACL not found";
 
 impl Grant {
-    /// The rule that grants exactly this.
+    /// Returns the rule that grants exactly this permission.
     fn rule(&self) -> String {
         self.rule_of(self.level)
     }
 
-    /// The same with the next lower level.
+    /// Returns the rule for the next lower access level.
     fn lower_rule(&self) -> String {
         self.rule_of(match self.level {
             "write" | "list" => "read",
@@ -52,7 +54,7 @@ impl Grant {
     fn rule_of(&self, level: &str) -> String {
         match self.name {
             "" if !self.resource.ends_with("_prefix") => format!("{} = \"{level}\"\n", self.resource),
-            // who may call a service is a part of the rule about it
+            // Intention permissions are part of the service rule.
             name if self.resource == "intention" => {
                 format!("service {name:?} {{ policy = \"read\" intentions = \"{level}\" }}\n")
             }
@@ -60,7 +62,7 @@ impl Grant {
         }
     }
 
-    /// `'key:write' on "app/color"`.
+    /// Formats the permission as in a denial, such as `'key:write' on "app/color"`.
     fn lacking(&self) -> String {
         let resource = self.resource.trim_end_matches("_prefix");
         let place = match self.name {
@@ -72,23 +74,23 @@ impl Grant {
     }
 }
 
-/// The rules of a token for these grants, with one of them a level too low.
+/// Returns the rules for these grants, with grant number `too_low` lowered by one level.
 fn rules(grants: &[Grant], too_low: Option<usize>) -> String {
     let rule =
         |(number, grant): (usize, &Grant)| if too_low == Some(number) { grant.lower_rule() } else { grant.rule() };
     grants.iter().enumerate().map(rule).collect()
 }
 
-/// What a cell of the matrix expects.
+/// The expected response for one cell of the matrix.
 #[derive(Debug, Default)]
 struct Expected {
     status: u16,
     /// The whole body.
     body: Option<String>,
-    /// A part of it.
+    /// A substring of the body.
     contains: Option<String>,
     lacks: Option<String>,
-    /// `X-Consul-Results-Filtered-By-ACLs: true` is there.
+    /// Whether `X-Consul-Results-Filtered-By-ACLs: true` is present.
     filtered: Option<bool>,
 }
 
@@ -122,7 +124,7 @@ fn expected(row: &Row, column: Column, accessor: &str) -> Expected {
         Withheld::Hidden { status, shows } => Expected {
             status,
             lacks: Some(shows.to_owned()),
-            // nothing that could carry the header is left of an answer that is not there
+            // A response that may be a 404 does not reliably carry the header.
             filtered: (status != OK_OR_MISSING).then_some(column != Column::None),
             ..Expected::default()
         },
@@ -136,7 +138,7 @@ fn expected(row: &Row, column: Column, accessor: &str) -> Expected {
     }
 }
 
-/// Sends a row's request; of an answer without end only the head is read.
+/// Sends a row's request. For a streaming endpoint, only the response head is read.
 fn send(world: &World, row: &Row, secret: Option<&str>) -> Response {
     let target = format!("{}{}", row.route, world.fill(row.rest));
     let body = match row.body {
@@ -153,7 +155,7 @@ fn send(world: &World, row: &Row, secret: Option<&str>) -> Response {
     answer.unwrap_or_else(|error| panic!("{} {target}: {error}\n{}", row.method, world.server.log()))
 }
 
-/// The status of an answer, and its body when it is an error.
+/// Returns the response head, and the body only if it is an error.
 fn head_of(address: &str, method: &str, target: &str, headers: &[(&str, &str)]) -> std::io::Result<Response> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -164,7 +166,7 @@ fn head_of(address: &str, method: &str, target: &str, headers: &[(&str, &str)]) 
     crate::support::read_response(&mut reader, endless)
 }
 
-/// What is wrong with an answer, if anything.
+/// Describes how a response differs from the expectation, if it does.
 fn judge(answer: &Response, expected: &Expected, world: &World) -> Option<String> {
     let text = answer.text();
     let filtered = answer.header(FILTERED);
@@ -183,9 +185,9 @@ fn judge(answer: &Response, expected: &Expected, world: &World) -> Option<String
         return Some(format!("{part} in {shown}"));
     }
     match expected.filtered {
-        Some(true) if filtered != Some("true") => Some(format!("it does not say that something was filtered: {shown}")),
+        Some(true) if filtered != Some("true") => Some(format!("the filtered header is missing: {shown}")),
         Some(false) if filtered.is_some() => {
-            Some("it tells a caller without a token that something was filtered".into())
+            Some("the filtered header is sent to a caller without a token".into())
         }
         _ => None,
     }
@@ -196,14 +198,15 @@ fn columns(grants: &[Grant]) -> impl Iterator<Item = Column> {
     [Column::None, Column::Anonymous, Column::Unknown, Column::Foreign].into_iter().chain(too_low)
 }
 
-/// Tries each row with each kind of token; what works comes last, so that nothing changes before.
+/// Tries each row with each kind of token. Successful requests come last, so the state does not
+/// change earlier.
 fn try_all(world: &mut World, rows: &[&Row]) {
     let mut wrong = Vec::new();
     let mut cells = 0;
     let mut cell = |world: &mut World, row: &Row, column: Column| {
         let (accessor, secret) = world.token(row.grants, column);
         cells += 1;
-        // what a token may do is known a moment later in the other datacenter; what it may not do must hold at once
+        // A grant may take a moment to replicate, so it is retried. A denial must hold immediately.
         let asked = Instant::now();
         let what = loop {
             let answer = send(world, row, secret.as_deref());
@@ -221,7 +224,7 @@ fn try_all(world: &mut World, rows: &[&Row]) {
     }
     world.wait_expired();
     rows.iter().for_each(|row| cell(world, row, Column::Expired));
-    // the archive has the tokens that are used after it was restored
+    // The snapshot must contain the tokens that are used after it is restored.
     rows.iter().for_each(|row| drop(world.token(row.grants, Column::Exact)));
     world.take_snapshot();
     rows.iter().for_each(|row| cell(world, row, Column::Exact));

@@ -81,7 +81,7 @@ fn render() -> String {
     text
 }
 
-/// Compares the page with the table, or writes it.
+/// Asserts that the page matches the table, or rewrites it if `TRIBUNE_WRITE_DOCS` is set.
 pub fn check() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/permissions.md");
     let text = render();

@@ -1,4 +1,5 @@
-//! The same requests by the same tokens to a real Consul and to us. Runs when `CONSUL_BIN` names a binary.
+//! Runs the permission matrix against Consul and Tribune and compares the responses. Requires
+//! `CONSUL_BIN`.
 
 use super::table::{GET_A_KEY, GROUPS, Row, SEARCH_KEYS, TAKES_A_CHECK, Withheld};
 use super::world::World;
@@ -6,7 +7,7 @@ use super::{Column, columns, send};
 use crate::compare::shape;
 use crate::support::*;
 
-/// Beginnings of what version 1.8 does not have, or decides in another way (`spec/acl-and-tls.md` 22).
+/// Route prefixes that Consul 1.8 lacks or authorizes differently (`spec/acl-and-tls.md` 22).
 const NEWER: &[&str] = &[
     "/v1/agent/version",
     "/v1/agent/force-leave/",
@@ -26,7 +27,7 @@ const NEWER: &[&str] = &[
     "/v1/operator/usage",
     "/v1/acl/",
     "/v1/snapshot",
-    // not on by default there
+    // Connect is not enabled by default in Consul 1.8.
     "/v1/connect/",
     "/v1/agent/connect/",
     "/v1/discovery-chain/",
@@ -35,9 +36,9 @@ const NEWER: &[&str] = &[
     "/v1/internal/ui/service-topology/",
     "/v1/exported-services",
     "/v1/internal/ui/metrics-proxy/",
-    // its refusals have an index there, as no others have
+    // In Consul, only this endpoint's denials carry an index.
     "/v1/internal/ui/gateway-services-nodes/",
-    // ours alone
+    // Tribune-only endpoints.
     "/v1/operator/raft/verify",
     "/v1/internal/ui/keys/",
     "/v1/internal/ui/exported-services",
@@ -47,7 +48,8 @@ const NEWER: &[&str] = &[
     "/v1/peering",
 ];
 
-/// What shows versions, times, newer fields or lists in any order to who may see it.
+/// Route prefixes whose successful responses contain versions, times, newer fields or unordered
+/// lists.
 const DIFFERENT: &[&str] = &[
     "/v1/agent/members",
     "/v1/agent/join/",
@@ -59,7 +61,8 @@ const DIFFERENT: &[&str] = &[
     "/v1/operator/autopilot/health",
     "/v1/internal/ui/services",
     "/v1/internal/federation-state",
-    // version 1.8 has an empty list for who sees nothing behind the gateway, and null only without ACLs
+    // Consul 1.8 returns an empty list if ACLs hide all linked services, and null only without
+    // ACLs.
     "/v1/catalog/gateway-services/",
     "/v1/config/",
 ];
@@ -68,7 +71,7 @@ fn is_one_of(row: &Row, beginnings: &[&str]) -> bool {
     beginnings.iter().any(|beginning| row.route.starts_with(beginning))
 }
 
-/// Version 1.8 says little more than that it refuses.
+/// Strips the details from denials, because Consul 1.8 gives almost none.
 fn without_reasons(text: &str) -> String {
     let reason = regex::Regex::new(
         r#"Permission denied: Missing [a-z]+:[a-z]+ on [a-z0-9-]+|Permission denied: [^\\"]*lacks permission '[a-z:]+'( on \\?"[^"\\]*\\?")?(\. The anonymous token is used implicitly when a request does not specify a token\.)?"#,
@@ -80,7 +83,7 @@ fn without_reasons(text: &str) -> String {
 #[test]
 fn what_tokens_may_do_is_that_of_the_reference() {
     let Some(binary) = reference_binary() else {
-        println!("skipped: CONSUL_BIN names no reference binary");
+        println!("skipped: CONSUL_BIN names no Consul");
         return;
     };
     let mut worlds = [World::of(&binary, ""), World::of(BINARY, "")];
@@ -90,14 +93,14 @@ fn what_tokens_may_do_is_that_of_the_reference() {
     for row in rows {
         for column in columns(row.grants).chain([Column::Exact]) {
             let sees = column == Column::Exact || matches!(row.kind, Withheld::Open);
-            // an unknown token that fires an event is an internal error there
+            // In Consul, firing an event with an unknown token is an internal error.
             let odd = column == Column::Unknown && row.route == "/v1/event/fire/";
             let tells = !sees && row.note == GET_A_KEY;
-            // there anybody takes over a check by its id
+            // In Consul, any caller can take over a check by its ID.
             let takes = row.note == TAKES_A_CHECK;
-            // no other make searches among keys
+            // Consul has no key search.
             let searches = row.note == SEARCH_KEYS;
-            // version 1.8 has no permission for the mesh and asks for that of operators
+            // Consul 1.8 has no `mesh` permission and requires `operator` instead.
             let mesh = column == Column::Exact && row.grants.iter().any(|grant| grant.resource == "mesh");
             if mesh
                 || column == Column::Foreign
@@ -116,7 +119,7 @@ fn what_tokens_may_do_is_that_of_the_reference() {
             compared += 1;
             if expected != got {
                 let line = format!("{} {}{} ({}) {column:?}", row.method, row.route, row.rest, row.note);
-                differences.push(format!("{line}\n  reference: {expected}\n  ours:      {got}"));
+                differences.push(format!("{line}\n  consul:  {expected}\n  tribune: {got}"));
             }
         }
     }

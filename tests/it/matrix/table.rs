@@ -1,7 +1,9 @@
-//! Who may ask what: one row a request or question (`spec/acl-and-tls.md` 6, 7). The test sends each with every kind of token,
-//! and the page docs/permissions.md is rendered from here.
+//! The permissions required by each HTTP request and DNS query (`spec/acl-and-tls.md` 6, 7). The
+//! tests send each row with every kind of token, and `docs/permissions.md` is rendered from this
+//! table.
 
-/// A permission that a request needs: resource as rules write it (`key_prefix` too), level, label (empty for scalars).
+/// A required permission: the resource as written in rules (including `key_prefix`), the access
+/// level, and the name (empty for scalar resources).
 #[derive(Clone, Copy, Debug)]
 pub struct Grant {
     pub resource: &'static str,
@@ -9,21 +11,22 @@ pub struct Grant {
     pub name: &'static str,
 }
 
-/// What a request gets that lacks a permission.
+/// How an endpoint behaves when the token lacks a permission.
 #[derive(Clone, Copy, Debug)]
 pub enum Withheld {
-    /// No permission is needed and the token is not looked at.
+    /// No permission is needed and the token is not resolved.
     Open,
-    /// Any token that exists, the anonymous one too.
+    /// Any existing token is accepted, including the anonymous one.
     AnyToken,
-    /// 403 with the text that names the permission.
+    /// 403 with a message that names the permission.
     Refused,
-    /// 403 `Permission denied` without more.
+    /// 403 with a bare `Permission denied`.
     RefusedBare,
-    /// 409 with the text among the errors of the transaction.
+    /// 409 with the message among the transaction's errors.
     FailedInTransaction,
-    /// This status, or [`OK_OR_MISSING`], and this text is not in the answer; it is in the answer to who may read it. Without a text there is
-    /// nothing in the test that could be hidden.
+    /// Results are filtered: the response has this status (or [`OK_OR_MISSING`]) and contains
+    /// `shows` only if the token may read it. An empty `shows` means that the fixtures contain
+    /// nothing to hide.
     Hidden { status: u16, shows: &'static str },
     /// Any token that exists; 403 without one.
     OwnToken,
@@ -31,24 +34,24 @@ pub enum Withheld {
     Logout,
 }
 
-/// A request and what it needs.
+/// A request and its required permissions.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     pub method: &'static str,
-    /// Path in the table of endpoints.
+    /// The path as it appears in the route table.
     pub route: &'static str,
-    /// What follows it in the test; `{name}` is an id that the test made.
+    /// The rest of the URL. `{name}` is replaced by the ID of that fixture.
     pub rest: &'static str,
     pub body: &'static str,
     pub grants: &'static [Grant],
     pub kind: Withheld,
-    /// Status with exactly the grants.
+    /// The status with exactly the required permissions.
     pub granted: u16,
-    /// The permission that the text names, where it is not the grant that is lacking.
+    /// The permission that the denial names, if it differs from the missing grant.
     pub says: Option<Grant>,
-    /// What distinguishes rows of one route, for the page.
+    /// Distinguishes rows of the same route on the rendered page.
     pub note: &'static str,
-    /// The answer has no end.
+    /// Whether the response is an endless stream.
     pub stream: bool,
 }
 
@@ -151,19 +154,19 @@ const SESSION_WRITE: &[Grant] = &[grant("session", "write", "node1")];
 const QUERY_READ: &[Grant] = &[grant("query", "read", "find-web")];
 const QUERY_WRITE: &[Grant] = &[grant("query", "write", "find-web")];
 
-/// 200 while something else is left to show, else 404.
+/// Placeholder status: 200 if any results remain after filtering, otherwise 404.
 pub const OK_OR_MISSING: u16 = 0;
 
-/// The note of a registration that needs the permission for a check that it replaces.
+/// Note of the row whose registration needs permission for the check that it replaces.
 pub const TAKES_A_CHECK: &str = "one with the id of a check of the node";
 
-/// The note of a row that version 1.8 answers in another way: there it tells whether the key exists.
+/// Note of the row for which Consul 1.8 reveals whether the key exists.
 pub const GET_A_KEY: &str = "only reads: get a key";
 
-/// The note of a row that only we have.
+/// Note of the row for Tribune's key search, which Consul lacks.
 pub const SEARCH_KEYS: &str = "`?keys&contains`";
 
-/// What a gateway leads to is seen by who may see both.
+/// Note of the gateway rows: a linked service is visible only with read access to both.
 const BEHIND: &str = "and `service:read` on each service behind it";
 
 const TXN: Row = Row { method: "PUT", route: "/v1/txn", kind: Withheld::FailedInTransaction, ..BLANK };
@@ -235,7 +238,7 @@ pub const GROUPS: &[Group] = &[
                 &[grant("service", "write", "greedy"), grant("node", "write", "node1")],
             )
             .body(r#"{"Name": "greedy", "Port": 1, "Check": {"CheckID": "DISK", "TTL": "1h"}}"#)
-            // who may do it is told that the id is taken
+            // An authorized caller gets an error because the ID is in use.
             .answers(400)
             .note(TAKES_A_CHECK),
             needs("PUT", "/v1/agent/service/deregister/", "doomed-1", &[grant("service", "write", "doomed")]),
@@ -550,7 +553,7 @@ pub const GROUPS: &[Group] = &[
             open("PUT", "/v1/acl/bootstrap").answers(403).note("after it was done once"),
             open("GET", "/v1/acl/replication"),
             open("POST", "/v1/acl/login")
-                .body(r#"{"AuthMethod": "nobody", "BearerToken": "x"}"#)
+                .body(r#"{"AuthMethod": "missing", "BearerToken": "x"}"#)
                 .answers(403)
                 .note("with an unknown auth method"),
             Row { method: "POST", route: "/v1/acl/logout", kind: Withheld::Logout, granted: 403, ..BLANK },
@@ -607,7 +610,7 @@ pub const GROUPS: &[Group] = &[
 
 const KEYS_LIST: &[Grant] = &[grant("key_prefix", "list", "app/")];
 
-/// Requests to servers with `acl.enable_key_list_policy`, where they need another permission than elsewhere.
+/// Requests that need a different permission when `acl.enable_key_list_policy` is set.
 pub const LISTING: Group = Group {
     title: "Listing keys, with `enable_key_list_policy`",
     rows: &[
@@ -625,22 +628,22 @@ impl Row {
     }
 }
 
-/// What DNS says when a permission is missing.
+/// How DNS responds when a permission is missing.
 #[derive(Clone, Copy, Debug)]
 pub enum Missing {
-    /// The name does not exist; with a secret that no token has, the server fails.
+    /// NXDOMAIN, or SERVFAIL if the token is unknown.
     Name,
-    /// The name exists, and the records that may not be seen are not there.
+    /// NOERROR, without the hidden records.
     Records,
 }
 
-/// A question by DNS and what its token must be able to read.
+/// A DNS query and the permissions that it requires.
 pub struct DnsQuery {
     /// Name and record type.
     pub name: &'static str,
     pub kind: &'static str,
     pub grants: &'static [Grant],
-    /// A part of the data of an answer.
+    /// A substring of the record data in a successful response.
     pub shows: &'static str,
     pub form: &'static str,
     pub missing: Missing,
@@ -664,7 +667,7 @@ impl DnsQuery {
 
 const SERVER_INSTANCE: &[Grant] = &[grant("service", "read", "consul"), grant("node", "read", "node1")];
 
-/// All forms of names.
+/// One query for each form of DNS name.
 pub const QUESTIONS: &[DnsQuery] = &[
     question("NODE.node", "db.node.consul.", "A", "10.0.0.9", NODE_READ),
     question("SERVICE.service", "mysql.service.consul.", "A", "10.0.0.9", MYSQL_INSTANCE),

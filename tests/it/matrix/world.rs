@@ -1,4 +1,5 @@
-//! Two datacenters that deny by default, with something of everything that can be asked for, and tokens for the cells.
+//! Fixtures for the permission matrix: two datacenters with default deny, one object of every kind,
+//! and a token for each cell.
 
 use super::table::Grant;
 use super::{Column, rules};
@@ -11,16 +12,16 @@ use std::collections::BTreeMap;
 
 /// The secret of the first management token.
 pub const MANAGEMENT: &str = "6ab4a1f2-3c57-4f6e-8f0e-0d8b2a3c4d5e";
-/// Keys of the gossip.
+/// Gossip encryption keys.
 const KEY: &str = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
 const OTHER_KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
-/// The fixtures.
+/// The two servers, and the IDs and tokens created on them.
 pub struct World {
     pub server: TestAgent,
     /// The server of the other datacenter.
     pub other: TestAgent,
-    /// An archive of the state.
+    /// A snapshot of the state.
     pub snapshot: Vec<u8>,
     values: BTreeMap<&'static str, String>,
     tokens: BTreeMap<String, (String, String)>,
@@ -28,7 +29,7 @@ pub struct World {
     foreign: (String, String),
 }
 
-/// Settings of a server of either datacenter.
+/// Returns the configuration shared by the servers of both datacenters.
 fn settings(more: &str) -> String {
     format!(
         r#"
@@ -45,7 +46,8 @@ fn settings(more: &str) -> String {
     )
 }
 
-/// Sends a request with the management token; its body must be JSON, or empty.
+/// Sends a request with the management token. Returns the JSON body (null if there is none) on
+/// status 200.
 fn managed(agent: &TestAgent, method: &str, target: &str, body: &str) -> Option<Value> {
     let answer = agent.send_with(method, target, &[("X-Consul-Token", MANAGEMENT)], body);
     (answer.status == 200).then(|| serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
@@ -63,17 +65,17 @@ fn start(agent: AgentBuilder) -> TestAgent {
 }
 
 impl World {
-    /// Starts both servers of the binary under test and makes all fixtures.
+    /// Starts both servers and creates all fixtures.
     pub fn start() -> World {
         World::with("")
     }
 
-    /// [`World::start`] with further settings of the `acl` block.
+    /// Like [`Fixtures::start`], with extra settings for the `acl` block.
     pub fn with(acl: &str) -> World {
         World::of(&under_test(), acl)
     }
 
-    /// [`World::with`] with any binary; without what version 1.8 does not have if it is not ours.
+    /// Like [`Fixtures::with`], for any binary. For Consul, features that 1.8 lacks are left out.
     pub fn of(binary: &str, acl: &str) -> World {
         let tokens = format!(r#"{acl} tokens {{ master = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}"#);
         let server = start(member_of(binary, "node1").server_of(1).hcl(&settings(&tokens)));
@@ -108,8 +110,9 @@ impl World {
         world
     }
 
-    /// Everything that rows ask for; what begins with `doomed` goes away with the cell that may do that. Version 1.8
-    /// has no `jwt` auth methods, on which binding rules depend, and its service mesh is off.
+    /// Creates the objects that the rows refer to. Those named `doomed*` are deleted by the cell
+    /// that is allowed to. `jwt` is false for Consul 1.8, which has no `jwt` auth methods (needed
+    /// for binding rules) and has the service mesh disabled.
     fn furnish(&mut self, jwt: bool) {
         let register = |body: &str| self.manage("PUT", "/v1/agent/service/register", body);
         register(
@@ -149,7 +152,6 @@ impl World {
             r#"{"Node": "db", "Coord": {"Vec": [0,0,0,0,0,0,0,0], "Error": 1.5, "Adjustment": 0, "Height": 0.00001}}"#;
         self.manage("PUT", "/v1/coordinate/update", coordinate);
         self.manage("PUT", "/v1/event/fire/deploy", "v1");
-        // the bootstrap is over once the first management token is there; this one would prove it
         let key_pair = public_key();
         let method = |name: &str| {
             json!({"Name": name, "Type": "jwt", "Config": {"JWTValidationPubKeys": [key_pair]}}).to_string()
@@ -223,7 +225,7 @@ impl World {
         }
     }
 
-    /// A request with the management token that must succeed.
+    /// Sends a request with the management token, asserts success and returns the JSON body.
     #[track_caller]
     pub fn manage(&self, method: &str, target: &str, body: &str) -> Value {
         let answer = self.server.send_with(method, target, &[("X-Consul-Token", MANAGEMENT)], body);
@@ -244,7 +246,7 @@ impl World {
         pair(&self.manage("PUT", "/v1/acl/token", body))
     }
 
-    /// Accessor and secret of the token of a cell.
+    /// Returns the accessor and secret of the token for a cell, creating it on first use.
     pub fn token(&mut self, grants: &[Grant], column: Column) -> (String, Option<String>) {
         let anonymous = "00000000-0000-0000-0000-000000000002".to_owned();
         let rules = match column {
@@ -266,12 +268,12 @@ impl World {
         (token.0, Some(token.1))
     }
 
-    /// Waits until the token that was made to expire has done so.
+    /// Waits until the short-lived token has expired.
     pub fn wait_expired(&self) {
         let secret = self.expired.1.clone();
         let own = || self.server.send_with("GET", "/v1/acl/token/self", &[("X-Consul-Token", &secret)], "");
         for _ in 0..2 {
-            // the shortest life of a token is as long as the patience of one wait
+            // The minimum token TTL is as long as one wait timeout, so wait twice.
             let start = std::time::Instant::now();
             while own().status == 200 && start.elapsed() < PATIENCE {
                 std::thread::sleep(std::time::Duration::from_millis(200));
@@ -280,24 +282,24 @@ impl World {
         assert_eq!(own().status, 403, "the token does not expire");
     }
 
-    /// Keeps an archive of the state for the row that restores one.
+    /// Saves a snapshot for the row that restores one.
     pub fn take_snapshot(&mut self) {
         let answer = self.server.send_with("GET", "/v1/snapshot", &[("X-Consul-Token", MANAGEMENT)], "");
         assert_eq!(answer.status, 200);
         self.snapshot = answer.body;
     }
 
-    /// Sets the token of the agent's DNS.
+    /// Sets the agent's DNS token.
     pub fn dns_token(&self, secret: &str) {
         self.manage("PUT", "/v1/agent/token/dns", &json!({"Token": secret}).to_string());
     }
 
-    /// Code of the answer to a question, and the data of its answer and authority sections.
+    /// Sends a DNS query and returns the rcode and the data of the answer and authority sections.
     pub fn ask(&self, name: &str, kind: &str) -> (String, Vec<String>) {
         let kind: RecordType = kind.parse().expect("a record type");
         let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
         question.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
-        let answer = self.server.dns_udp(&question.to_vec().expect("a packet")).expect("an answer");
+        let answer = self.server.dns_udp(&question.to_vec().expect("a packet")).expect("a response");
         let message = Message::from_vec(&answer).expect("a packet");
         let records = message.answers.iter().chain(&message.authorities);
         let data = records.map(|record| record.data.to_string()).collect();
@@ -310,7 +312,7 @@ fn pair(token: &Value) -> (String, String) {
     (text("AccessorID"), text("SecretID"))
 }
 
-/// A public key for auth methods; nobody has the private one.
+/// Returns a public key for auth methods. Its private key is never needed.
 fn public_key() -> String {
     let lines = [
         "-----BEGIN PUBLIC KEY-----",

@@ -1,18 +1,19 @@
-//! Chromium, driven over WebDriver with a few requests of our own: clicks and keys are real ones, and words are those on the screen.
+//! A minimal WebDriver client for Chromium. Tests use real clicks and key presses, and assert on
+//! the visible text.
 
 use super::*;
 use serde_json::{Value, json};
 use std::io::Read;
 use std::process::ChildStdout;
 
-/// The name under which browsers of tests know the agent. Pages that come over plain HTTP from a name lack what browsers keep for
-/// secure places and for loopback addresses: the clipboard, for one.
+/// The host name under which the browser reaches the agent. Unlike a loopback address, it is not a
+/// secure context over plain HTTP, so APIs such as the clipboard are unavailable.
 pub const HOST: &str = "agent.test";
 
-/// What WebDriver calls a reference to an element.
+/// The WebDriver key for an element reference.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// Keys without a character.
+/// WebDriver codes for special keys.
 pub mod keys {
     pub const ENTER: &str = "\u{e007}";
     pub const CONTROL: &str = "\u{e009}";
@@ -20,7 +21,7 @@ pub mod keys {
     pub const DOWN: &str = "\u{e015}";
 }
 
-/// A browser without a window; it ends when dropped.
+/// A headless browser, killed on drop.
 pub struct Browser {
     driver: Child,
     address: String,
@@ -32,8 +33,8 @@ pub struct Browser {
 fn start_driver() -> Option<(Child, BufReader<ChildStdout>, u16)> {
     let mut command = Command::new("chromedriver");
     command.args(["--port=0", "--log-level=SEVERE"]).stdout(Stdio::piped());
-    let mut driver = command.spawn().expect("it is installed");
-    let mut output = BufReader::new(driver.stdout.take().expect("its output is piped"));
+    let mut driver = command.spawn().expect("start chromedriver");
+    let mut output = BufReader::new(driver.stdout.take().expect("stdout is piped"));
     let port = output.by_ref().lines().map_while(Result::ok).find_map(|line| {
         let port = line.strip_prefix("ChromeDriver was started successfully on port ")?;
         port.trim_end_matches('.').parse::<u16>().ok()
@@ -45,7 +46,8 @@ fn start_driver() -> Option<(Child, BufReader<ChildStdout>, u16)> {
 }
 
 impl Browser {
-    /// Starts one that finds [`HOST`] at `address`. None, with a printed reason, where there is no Chromium.
+    /// Starts a browser that resolves [`HOST`] to `address`. Prints a reason and returns `None` if
+    /// Chromium is not installed.
     pub fn start(address: &str) -> Option<Browser> {
         let chromium =
             ["/usr/bin/chromium", "/usr/bin/google-chrome"].into_iter().find(|path| Path::new(path).exists());
@@ -53,9 +55,9 @@ impl Browser {
             println!("skipped: chromium and chromedriver are not installed (Debian: chromium, chromium-driver)");
             return None;
         };
-        // it ends when the port that it has found is taken for one of the two families of addresses
-        let (driver, output, port) = wait_for("a driver that says where it listens", start_driver);
-        let profile = tempfile::tempdir().expect("a temporary folder");
+        // Retry, because chromedriver exits if its chosen port is taken for either IPv4 or IPv6.
+        let (driver, output, port) = wait_for("chromedriver to report its port", start_driver);
+        let profile = tempfile::tempdir().expect("a temporary directory");
         let address_of_driver = format!("127.0.0.1:{port}");
         let mut browser =
             Browser { driver, address: address_of_driver, session: String::new(), _output: output, _profile: profile };
@@ -66,7 +68,7 @@ impl Browser {
             "--disable-background-networking".to_owned(),
             "--window-size=1280,900".to_owned(),
             format!("--user-data-dir={}", browser._profile.path().display()),
-            // no packet leaves the machine
+            // Keep all traffic on this machine.
             format!("--host-resolver-rules=MAP {HOST} {address}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
         ];
         let options = json!({ "binary": chromium, "args": arguments });
@@ -76,7 +78,7 @@ impl Browser {
         Some(browser)
     }
 
-    /// One request to the driver; its refusal is a panic.
+    /// Sends a WebDriver command and returns its value. Panics on error.
     #[track_caller]
     fn ask(&self, method: &str, command: &str, body: &Value) -> Value {
         let target = format!("/session{}{command}", self.session);
@@ -92,60 +94,61 @@ impl Browser {
         self.ask("POST", "/url", &json!({ "url": format!("http://{HOST}:8500{path}") }));
     }
 
-    /// Opens another tab and goes there.
+    /// Opens a new tab and switches to it.
     #[track_caller]
     pub fn new_tab(&self) {
         let tab = self.ask("POST", "/window/new", &json!({ "type": "tab" }));
         self.ask("POST", "/window", &json!({ "handle": tab["handle"] }));
     }
 
-    /// Gives this browser the token that may do everything.
+    /// Logs in with the management token.
     #[track_caller]
     pub fn log_in(&self) {
         self.open("/ui/dc1/acls");
-        self.fill("Secret of your token", MANAGEMENT);
+        self.fill("Token secret ID", MANAGEMENT);
         self.press(&[keys::ENTER]);
         self.see(&["Initial Management Token"]);
     }
 
-    /// Lets pages that are opened from now on get `answer`, a JavaScript expression, for requests whose address has `part` in it: what
-    /// would take long to register. They wait for a change of it that never comes.
+    /// Stubs `fetch` in pages opened from now on: requests whose URL contains `part` get the
+    /// JavaScript expression `body` as their response, and blocking queries for it never return.
+    /// This avoids registering large data sets.
     #[track_caller]
-    pub fn answer(&self, part: &str, answer: &str) {
+    pub fn stub_response(&self, part: &str, body: &str) {
         let script = format!(
-            "{{ const asked = fetch; window.fetch = (url, options) => !String(url).includes({part:?}) ? asked(url, options) \
+            "{{ const original = fetch; window.fetch = (url, options) => !String(url).includes({part:?}) ? original(url, options) \
              : String(url).includes('index=') ? new Promise((_, end) => options.signal.addEventListener('abort', end)) \
-             : Promise.resolve(new Response(JSON.stringify({answer}), {{ headers: {{ 'X-Consul-Index': '7' }} }})) }}"
+             : Promise.resolve(new Response(JSON.stringify({body}), {{ headers: {{ 'X-Consul-Index': '7' }} }})) }}"
         );
         self.command("Page.addScriptToEvaluateOnNewDocument", json!({ "source": script }));
     }
 
-    /// Runs a script in the page and gives what it returns.
+    /// Runs a script in the page and returns its result.
     #[track_caller]
     pub fn run(&self, script: &str, arguments: Value) -> Value {
         self.ask("POST", "/execute/sync", &json!({ "script": script, "args": arguments }))
     }
 
-    /// The words on the screen.
+    /// Returns the visible text with whitespace collapsed.
     #[track_caller]
     pub fn text(&self) -> String {
         let text = self.run("return document.body.innerText", json!([]));
         text.as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
-    /// Path and query of the address.
+    /// Returns the path and query of the current URL.
     #[track_caller]
     pub fn path(&self) -> String {
         self.run("return location.pathname + location.search", json!([])).as_str().unwrap_or_default().to_owned()
     }
 
-    /// Waits until all these words are on the screen.
+    /// Waits until all these strings are visible.
     #[track_caller]
     pub fn see(&self, words: &[&str]) {
         self.until(&format!("{words:?}"), |text| words.iter().all(|word| text.contains(word)));
     }
 
-    /// Waits until none of these words is on the screen.
+    /// Waits until none of these strings is visible.
     #[track_caller]
     pub fn miss(&self, words: &[&str]) {
         self.until(&format!("no {words:?}"), |text| !words.iter().any(|word| text.contains(word)));
@@ -159,15 +162,15 @@ impl Browser {
             if fits(&text) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "gave up waiting for {what} at {}; there is: {text}", self.path());
+            assert!(start.elapsed() < PATIENCE, "timed out waiting for {what} at {}; page text: {text}", self.path());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
-    /// The visible element that fits `selector` and has exactly this text or label, as soon as there is one.
+    /// Waits for a visible element that matches `selector` and has exactly this text or label.
     #[track_caller]
     fn find(&self, selector: &str, name: &str) -> Value {
-        // in the middle, where nothing that stays in place covers it
+        // Scroll to the center so that no sticky element covers it.
         const FIND: &str = "const [selector, name] = arguments; \
              const names = one => [one.innerText.trim(), one.getAttribute('aria-label'), one.labels?.[0]?.innerText.trim()]; \
              const fits = one => one.checkVisibility() && (!name || names(one).includes(name)); \
@@ -180,14 +183,14 @@ impl Browser {
         })
     }
 
-    /// Clicks on a link, a button or a choice with this text or label.
+    /// Clicks the link, button or label with this text.
     #[track_caller]
     pub fn click(&self, name: &str) {
         let element = self.find("a, button, summary, label, .button", name);
         self.ask("POST", &format!("/element/{}/click", element.as_str().expect("a reference")), &json!({}));
     }
 
-    /// Puts `text` into the field with this label, in the place of what is there.
+    /// Replaces the content of the field with this label.
     #[track_caller]
     pub fn fill(&self, label: &str, text: &str) {
         let element = self.find("input, textarea", label);
@@ -196,7 +199,7 @@ impl Browser {
         self.ask("POST", &format!("{place}/value"), &json!({ "text": text }));
     }
 
-    /// Chooses an option by its text.
+    /// Selects an option by its text.
     #[track_caller]
     pub fn choose(&self, label: &str, option: &str) {
         let element = self.find("select", label);
@@ -207,7 +210,7 @@ impl Browser {
         );
     }
 
-    /// Gives a file to a button that takes one.
+    /// Selects a file in a file input.
     #[track_caller]
     pub fn choose_file(&self, label: &str, file: &Path) {
         let element = self.find("input[type=file]", label);
@@ -215,7 +218,7 @@ impl Browser {
         self.ask("POST", &place, &json!({ "text": file.display().to_string() }));
     }
 
-    /// Where downloads go.
+    /// Sets the download directory.
     #[track_caller]
     pub fn download_to(&self, folder: &Path) {
         self.command(
@@ -224,7 +227,7 @@ impl Browser {
         );
     }
 
-    /// Presses keys together and lets them go.
+    /// Presses a key combination and releases it.
     #[track_caller]
     pub fn press(&self, keys: &[&str]) {
         let event = |kind: &str, key: &&str| json!({ "type": kind, "value": key });
@@ -233,7 +236,7 @@ impl Browser {
         self.ask("POST", "/actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": events }] }));
     }
 
-    /// A command of the browser's own protocol, for what WebDriver has no words for.
+    /// Sends a Chrome DevTools Protocol command, for features that WebDriver lacks.
     #[track_caller]
     pub fn command(&self, name: &str, parameters: Value) -> Value {
         self.ask("POST", "/goog/cdp/execute", &json!({ "cmd": name, "params": parameters }))

@@ -1,5 +1,5 @@
-//! Clusters of real agents: servers and client agents with fast gossip, each on a loopback address of its own, and the
-//! conditions that tests wait for.
+//! Test clusters of real agents with fast gossip timings, each on its own loopback address, and
+//! helpers that wait for cluster conditions.
 
 use super::*;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
@@ -8,7 +8,8 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// A loss is noticed in about a second, a request without a leader fails after one.
+/// Timings under which a failed member is detected in about a second and a request without a leader
+/// fails quickly.
 const FAST: &str = r#"
 performance {
   raft_multiplier = 1
@@ -39,41 +40,43 @@ retry_interval_wan = "200ms"
 disable_update_check = true
 "#;
 
-/// How long one request of a condition may take; a paused agent accepts connections and answers nothing.
+/// Timeout for one polling request. A paused agent accepts connections but never responds.
 const ASK: Duration = Duration::from_secs(4);
 
-/// A member of a cluster that is not started yet: a client agent unless [`AgentBuilder::server_of`] is called.
+/// Returns a builder for a cluster member: a client agent unless [`AgentBuilder::server_of`] is
+/// called.
 pub fn member(name: &str) -> AgentBuilder {
     member_of(&under_test(), name)
 }
 
-/// [`member`] with any binary that takes this command line.
+/// Like [`member`], for any binary with a Consul-compatible command line.
 pub fn member_of(binary: &str, name: &str) -> AgentBuilder {
-    // files are read in the order of their names, and what a test adds shall win
+    // Files load in name order, so files added by the test override this one.
     AgentBuilder::member(binary, name).file("0-fast.hcl", FAST)
 }
 
-/// A list as configuration files write it.
+/// Formats an HCL list of strings.
 pub fn hcl_list(items: &[String]) -> String {
     let items: Vec<String> = items.iter().map(|item| format!("{item:?}")).collect();
     format!("[{}]", items.join(", "))
 }
 
 impl AgentBuilder {
-    /// A server that expects `count` servers before the first election; 0 waits to be added.
+    /// Makes the agent a server with `-bootstrap-expect=count`. With 0, it waits to be added to a
+    /// cluster.
     pub fn server_of(self, count: usize) -> Self {
         let builder = self.arg("-server");
         if count > 0 { builder.arg(format!("-bootstrap-expect={count}")) } else { builder }
     }
 
-    /// Further configuration.
+    /// Adds HCL configuration.
     pub fn hcl(mut self, text: &str) -> Self {
         let name = format!("extra-{}.hcl", self.files.len());
         self.files.push((name, text.to_owned()));
         self
     }
 
-    /// Joins these addresses by itself.
+    /// Sets `retry_join` to these addresses.
     pub fn retry_join(self, addresses: &[String]) -> Self {
         let content = format!("retry_join = {}", hcl_list(addresses));
         self.file("join.hcl", &content)
@@ -86,26 +89,27 @@ pub struct Cluster {
     pub servers: Vec<TestAgent>,
 }
 
-/// Starts `count` servers that find each other and waits until they lead, vote and see each other.
+/// Starts `count` servers and waits until they have a leader, are all voters and see each other
+/// alive.
 #[track_caller]
 pub fn cluster(count: usize) -> Cluster {
     cluster_with(count, |builder| builder)
 }
 
-/// [`cluster`] with further configuration for each server.
+/// Like [`cluster`], with extra configuration for each server.
 #[track_caller]
 pub fn cluster_with(count: usize, edit: impl Fn(AgentBuilder) -> AgentBuilder) -> Cluster {
     cluster_of(&under_test(), count, edit)
 }
 
-/// [`cluster`] with any binary and further configuration.
+/// Like [`cluster_with`], for any binary.
 #[track_caller]
 pub fn cluster_of(binary: &str, count: usize, edit: impl Fn(AgentBuilder) -> AgentBuilder) -> Cluster {
     let builders = (1..=count).map(|number| member_of(binary, &format!("s{number}"))).collect();
     start_together(builders, |builder| edit(builder.server_of(count)))
 }
 
-/// [`cluster`] with a server in each place of a network.
+/// Like [`cluster`], with one server in each namespace of `network`.
 #[track_caller]
 pub fn cluster_in(network: &network::Network) -> Cluster {
     let count = network.places();
@@ -116,7 +120,7 @@ pub fn cluster_in(network: &network::Network) -> Cluster {
     start_together((0..count).map(place).collect(), |builder| builder)
 }
 
-/// Starts servers that know each other's addresses, all at once.
+/// Starts servers concurrently, each with `retry_join` set to all of them.
 #[track_caller]
 pub fn start_together(builders: Vec<AgentBuilder>, edit: impl Fn(AgentBuilder) -> AgentBuilder) -> Cluster {
     let addresses: Vec<String> = builders.iter().map(|builder| builder.planned_address().to_owned()).collect();
@@ -138,12 +142,12 @@ impl Cluster {
         self.servers.iter().map(|server| server.address.clone()).collect()
     }
 
-    /// A client agent that is not started yet and joins these servers.
+    /// Returns a builder for a client agent that joins these servers.
     pub fn client(&self, name: &str) -> AgentBuilder {
         self.client_of(&under_test(), name)
     }
 
-    /// [`Cluster::client`] with any binary.
+    /// Like [`Cluster::client`], for any binary.
     pub fn client_of(&self, binary: &str, name: &str) -> AgentBuilder {
         member_of(binary, name).retry_join(&self.addresses())
     }
@@ -156,18 +160,18 @@ impl Cluster {
         agent
     }
 
-    /// Another server that is not started yet and joins these.
+    /// Returns a builder for an additional server that joins this cluster.
     pub fn joining_server(&self, name: &str) -> AgentBuilder {
         member(name).server_of(0).retry_join(&self.addresses())
     }
 
-    /// Waits until one server leads and a majority of all servers says so; its position.
+    /// Waits until a majority agrees on a leader and returns its index.
     #[track_caller]
     pub fn leader(&self) -> usize {
         wait_for("a leader that a majority knows", || self.leader_now())
     }
 
-    /// The leader by the word of a majority.
+    /// Returns the index of the leader, if a majority agrees on one.
     pub fn leader_now(&self) -> Option<usize> {
         let known: Vec<String> = self.servers.iter().filter_map(TestAgent::known_leader).collect();
         (0..self.servers.len()).find(|number| {
@@ -177,7 +181,7 @@ impl Cluster {
         })
     }
 
-    /// Some server that follows.
+    /// Returns the index of a follower.
     #[track_caller]
     pub fn follower(&self) -> usize {
         (self.leader() + 1) % self.servers.len()
@@ -194,7 +198,7 @@ impl Cluster {
         });
     }
 
-    /// Waits until every server sees `count` living members.
+    /// Waits until every server sees `count` alive members.
     #[track_caller]
     pub fn wait_alive(&self, count: usize) {
         for server in &self.servers {
@@ -202,7 +206,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until every server answers a stale read of this key with this value.
+    /// Waits until a stale read of `key` returns `value` on every server.
     #[track_caller]
     pub fn wait_replicated(&self, key: &str, value: &str) {
         for server in &self.servers {
@@ -225,33 +229,33 @@ impl TestAgent {
         });
     }
 
-    /// GET with little patience; `None` when nothing answers.
+    /// Sends a GET with a short timeout. Returns `None` if there is no response.
     pub fn ask(&self, target: &str) -> Option<Response> {
         request_within(ASK, &self.http_address(), "GET", target, &self.token_header(), b"").ok()
     }
 
-    /// GET that must be JSON and 200; otherwise null.
+    /// Sends a GET and returns the JSON body, or null unless the status is 200.
     pub fn ask_json(&self, target: &str) -> Value {
         let answer = self.ask(target).filter(|answer| answer.status == 200);
         answer.and_then(|answer| serde_json::from_slice(&answer.body).ok()).unwrap_or(Value::Null)
     }
 
-    /// The leader that this agent knows, `address:port`.
+    /// Returns the leader known to this agent, as `address:port`.
     pub fn known_leader(&self) -> Option<String> {
         self.ask_json("/v1/status/leader").as_str().filter(|leader| !leader.is_empty()).map(str::to_owned)
     }
 
-    /// Servers of the raft configuration.
+    /// Returns the servers in the Raft configuration.
     pub fn raft_servers(&self) -> Vec<Value> {
         self.ask_json("/v1/operator/raft/configuration?stale")["Servers"].as_array().cloned().unwrap_or_default()
     }
 
-    /// Status word by member name, of the LAN pool.
+    /// Returns the status of each LAN member by name.
     pub fn members(&self) -> BTreeMap<String, &'static str> {
         self.members_of("/v1/agent/members")
     }
 
-    /// Status word by member name, of the WAN pool.
+    /// Returns the status of each WAN member by name.
     pub fn wan_members(&self) -> BTreeMap<String, &'static str> {
         self.members_of("/v1/agent/members?wan=1")
     }
@@ -264,15 +268,15 @@ impl TestAgent {
         rows.map(|row| (row["Name"].as_str().unwrap_or("").to_owned(), status(row).unwrap_or("unknown"))).collect()
     }
 
-    /// Waits until this agent sees `count` living members.
+    /// Waits until this agent sees `count` alive members.
     #[track_caller]
     pub fn wait_alive(&self, count: usize) {
-        wait_until(&format!("{count} living members on {}", self.name), || {
+        wait_until(&format!("{count} alive members on {}", self.name), || {
             self.members().values().filter(|status| **status == "alive").count() == count
         });
     }
 
-    /// Waits until this agent sees a member with a status; `""` for a member that is forgotten.
+    /// Waits until this agent sees a member with this status. Use `""` for a reaped member.
     #[track_caller]
     pub fn wait_member(&self, name: &str, status: &str) {
         wait_until(&format!("{name} {status:?} on {}", self.name), || {
@@ -280,32 +284,32 @@ impl TestAgent {
         });
     }
 
-    /// Status of a member, `""` when unknown.
+    /// Returns the status of a member, or `""` if it is unknown.
     pub fn known_member(&self, name: &str) -> &'static str {
         self.members().get(name).copied().unwrap_or("")
     }
 
-    /// `serfHealth` of a node in the catalog, `""` when the node is not there.
+    /// Returns the `serfHealth` status of a catalog node, or `""` if the node is missing.
     pub fn health_of_node(&self, node: &str) -> String {
         let checks = self.ask_json(&format!("/v1/health/node/{node}"));
         let health = checks.as_array().into_iter().flatten().find(|check| check["CheckID"] == "serfHealth");
         health.and_then(|check| check["Status"].as_str()).unwrap_or("").to_owned()
     }
 
-    /// Whether the catalog lists a node.
+    /// Returns whether the catalog lists a node.
     pub fn lists_node(&self, node: &str) -> bool {
         let nodes = self.ask_json("/v1/catalog/nodes");
         nodes.as_array().into_iter().flatten().any(|row| row["Node"] == node)
     }
 
-    /// Nodes with passing instances of a service.
+    /// Returns the nodes with passing instances of a service.
     pub fn passing(&self, service: &str) -> BTreeSet<String> {
         let rows = self.ask_json(&format!("/v1/health/service/{service}?passing"));
         let rows = rows.as_array().cloned().unwrap_or_default();
         rows.iter().filter_map(|row| row["Node"]["Node"].as_str().map(str::to_owned)).collect()
     }
 
-    /// Addresses that DNS answers for a name; `None` when DNS says nothing.
+    /// Resolves a name to its A records. Returns `None` if there is no DNS response.
     pub fn resolve(&self, name: &str) -> Option<BTreeSet<String>> {
         let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
         question.add_query(Query::query(Name::from_ascii(name).expect("a name"), RecordType::A));
@@ -314,7 +318,7 @@ impl TestAgent {
         Some(message.answers.iter().map(|record| record.data.to_string()).collect())
     }
 
-    /// Writes a key until it is acknowledged.
+    /// Writes a key, retrying until the write is acknowledged.
     #[track_caller]
     pub fn write(&self, key: &str, value: &str) {
         let (address, target) = (self.http_address(), format!("/v1/kv/{key}"));
@@ -324,12 +328,12 @@ impl TestAgent {
         });
     }
 
-    /// A PUT with little patience.
+    /// Sends a PUT with a 15-second timeout.
     pub fn try_put(&self, target: &str, body: &str) -> std::io::Result<Response> {
         request_within(Duration::from_secs(15), &self.http_address(), "PUT", target, &[], body.as_bytes())
     }
 
-    /// The value of a key by a consistent read.
+    /// Reads a key with `?consistent`, retrying until the read succeeds.
     #[track_caller]
     pub fn read(&self, key: &str) -> Option<String> {
         let answer = wait_for(&format!("a consistent read through {}", self.name), || {
@@ -338,7 +342,7 @@ impl TestAgent {
         (answer.status == 200).then(|| answer.text())
     }
 
-    /// Runs a command that must succeed; its output.
+    /// Runs a CLI command, asserts success and returns its stdout.
     #[track_caller]
     pub fn cli_ok(&self, args: &[&str]) -> String {
         let output = self.cli(args);
@@ -346,24 +350,24 @@ impl TestAgent {
         stdout(&output)
     }
 
-    /// Stops the process where it stands.
+    /// Freezes the process with SIGSTOP.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
         let tasks = format!("/proc/{}/task", self.child.id());
-        // a thread goes on until the kernel interrupts it
-        wait_until("all threads to stand still", || {
+        // Signal delivery is asynchronous, so wait for every thread.
+        wait_until("all threads to stop", || {
             let tasks = std::fs::read_dir(&tasks).expect("the threads of the agent");
             let states = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("stat")).ok());
             states.into_iter().all(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
         });
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }
 
-    /// Starts it again, waiting only for HTTP.
+    /// Restarts the agent and waits only for its HTTP listener.
     #[track_caller]
     pub fn restart_member(&mut self) {
         self.restart_no_wait();

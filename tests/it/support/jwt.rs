@@ -1,4 +1,4 @@
-//! Keys that sign JSON web tokens.
+//! Signing keys for test JWTs.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -10,29 +10,29 @@ use serde_json::{Value, json};
 pub struct Signer(EcdsaKeyPair);
 
 impl Signer {
-    /// A new key.
+    /// Generates a key.
     pub fn new() -> Signer {
         let (how, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
         let document = EcdsaKeyPair::generate_pkcs8(how, &random).expect("a key");
         Signer(EcdsaKeyPair::from_pkcs8(how, document.as_ref(), &random).expect("a key"))
     }
 
-    /// The public key.
+    /// Returns the public key as PEM.
     pub fn pem(&self) -> String {
-        // What stands in front of the point in the SubjectPublicKeyInfo of every P-256 key.
+        // The SubjectPublicKeyInfo prefix that precedes the point of every P-256 key.
         let head = STANDARD.decode("MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE").expect("base64");
         let spki = [&head[..head.len() - 1], self.0.public_key().as_ref()].concat();
         format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", STANDARD.encode(spki))
     }
 
-    /// The public key as a key set has it.
+    /// Returns the public key as a JWK.
     pub fn jwk(&self) -> Value {
         let point = self.0.public_key().as_ref();
         let part = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         json!({"kty": "EC", "crv": "P-256", "kid": "k", "x": part(&point[1..33]), "y": part(&point[33..])})
     }
 
-    /// A token with these claims.
+    /// Signs a JWT with these claims.
     pub fn token(&self, claims: &Value) -> String {
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed = format!("{}.{}", part(&json!({"alg": "ES256", "kid": "k"})), part(claims));
@@ -41,7 +41,7 @@ impl Signer {
     }
 }
 
-/// Seconds since 1970.
+/// Returns the Unix time in seconds.
 pub fn now() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
     i64::try_from(now.as_secs()).expect("fits")

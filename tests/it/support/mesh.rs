@@ -1,4 +1,5 @@
-//! Services of the mesh for tests: programs that say who they are, their registrations, and proxies beside them.
+//! Service mesh fixtures: small applications that identify themselves, their registrations, and
+//! sidecar proxies.
 
 use super::*;
 use serde_json::{Value, json};
@@ -7,7 +8,8 @@ use std::net::{Shutdown, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-/// A program that greets with its name and a new line, and then repeats what it hears. Its port on 127.0.0.1.
+/// Starts a TCP server that sends its name and a newline, then echoes its input. Returns its port
+/// on 127.0.0.1.
 pub fn parrot(name: &'static str) -> u16 {
     serve(move |mut stream| {
         stream.write_all(format!("{name}\n").as_bytes())?;
@@ -17,12 +19,13 @@ pub fn parrot(name: &'static str) -> u16 {
     })
 }
 
-/// A program that answers requests with its name. `/slow` takes half a second. Its port on 127.0.0.1.
+/// Starts an HTTP server that responds with its name. `/slow` takes half a second. Returns its port
+/// on 127.0.0.1.
 pub fn web_server(name: &'static str) -> u16 {
     telling_web_server(name, std::sync::mpsc::channel().0)
 }
 
-/// The same, which tells when a slow request has come.
+/// Like [`web_server`], and notifies `slow` when a slow request arrives.
 pub fn telling_web_server(name: &'static str, slow: std::sync::mpsc::Sender<()>) -> u16 {
     serve(move |mut stream| {
         let mut reader = BufReader::new(stream.try_clone()?);
@@ -35,7 +38,7 @@ pub fn telling_web_server(name: &'static str, slow: std::sync::mpsc::Sender<()>)
                 line.clear();
             }
             if first.contains("/slow") {
-                // most tests do not listen
+                // Most tests drop the receiver.
                 let _ = slow.send(());
                 std::thread::sleep(Duration::from_millis(500));
             }
@@ -56,12 +59,13 @@ fn serve(answer: impl Fn(TcpStream) -> std::io::Result<()> + Clone + Send + 'sta
     port
 }
 
-/// A service with a sidecar, as it is registered over HTTP. It is on the agent's own address; the check of its proxy is the test's.
+/// Builder for a service registration with a sidecar. The service uses the agent's address, and its
+/// proxy has a TTL check that the test controls.
 pub struct Service {
     body: Value,
 }
 
-/// A service on this port of 127.0.0.1.
+/// Returns a builder for a service on this port of 127.0.0.1.
 pub fn service(agent: &TestAgent, name: &str, port: u16) -> Service {
     let check = json!({ "CheckID": format!("{name}-up"), "Name": "up", "TTL": "1h", "Status": "passing" });
     let body = json!({
@@ -72,12 +76,12 @@ pub fn service(agent: &TestAgent, name: &str, port: u16) -> Service {
 }
 
 impl Service {
-    /// It uses another service, which it reaches at this port of the agent's address.
+    /// Adds a service upstream, bound to this port on the agent's address.
     pub fn uses(self, agent: &TestAgent, name: &str, port: u16) -> Service {
         self.reaches(agent, "service", name, port)
     }
 
-    /// It uses what a prepared query finds.
+    /// Adds a prepared query upstream.
     pub fn asks(self, agent: &TestAgent, query: &str, port: u16) -> Service {
         self.reaches(agent, "prepared_query", query, port)
     }
@@ -90,27 +94,28 @@ impl Service {
         self
     }
 
-    /// With a field of the instance.
+    /// Sets a field of the registration.
     pub fn with(mut self, field: &str, value: Value) -> Service {
         self.body[field] = value;
         self
     }
 
-    /// Registers it with a token.
+    /// Registers the service with a token.
     #[track_caller]
     pub fn register_as(self, agent: &TestAgent, secret: &str) {
         let response = agent.send_as(secret, "PUT", "/v1/agent/service/register", self.body.to_string());
         assert_eq!(response.status, 200, "{}", response.text());
     }
 
-    /// Registers it.
+    /// Registers the service.
     #[track_caller]
     pub fn register(self, agent: &TestAgent) {
         agent.put_ok("/v1/agent/service/register", self.body.to_string());
     }
 }
 
-/// What somebody says who is dialled; none when he closes the connection, or nobody is there.
+/// Connects to an [`echo_server`] and reads its name. Returns `None` if the connection fails or is
+/// closed.
 pub fn greeting(address: &str) -> Option<(TcpStream, String)> {
     let stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
@@ -120,13 +125,13 @@ pub fn greeting(address: &str) -> Option<(TcpStream, String)> {
     name.ends_with('\n').then(|| (stream, name.trim().to_owned()))
 }
 
-/// Waits until somebody of this name answers.
+/// Waits until `address` reaches the [`echo_server`] with this name, and returns the connection.
 #[track_caller]
 pub fn reaches(address: &str, name: &str) -> TcpStream {
     wait_for(&format!("{name} at {address}"), || greeting(address).filter(|(_, found)| found == name)).0
 }
 
-/// Waits for the end of a connection, and says how long that took.
+/// Waits for the peer to close the connection and returns the elapsed time.
 #[track_caller]
 pub fn ends(mut stream: TcpStream) -> Duration {
     let start = Instant::now();
@@ -138,14 +143,14 @@ pub fn ends(mut stream: TcpStream) -> Duration {
     start.elapsed()
 }
 
-/// Decides whether one service may call another.
+/// Creates or updates an intention.
 #[track_caller]
 pub fn decide(agent: &TestAgent, source: &str, destination: &str, action: &str) {
     let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
     agent.put_ok(&path, json!({ "Action": action }).to_string());
 }
 
-/// Brings a new root into force.
+/// Rotates the CA root.
 #[track_caller]
 pub fn rotate(agent: &TestAgent) {
     let (_, key) = tribune::tls::x509::Key::generate().expect("a key");
@@ -160,24 +165,24 @@ pub struct ProxyProcess {
     folder: tempfile::TempDir,
 }
 
-/// Starts `connect proxy` beside an agent.
+/// Starts `connect proxy` against an agent.
 pub fn connect_proxy(agent: &TestAgent, args: &[&str]) -> ProxyProcess {
     connect_proxy_as(agent, args, |_| ())
 }
 
-/// [`connect_proxy`] with something else about the process.
+/// Like [`connect_proxy`], with a hook to adjust the command.
 pub fn connect_proxy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut Command)) -> ProxyProcess {
     start_proxy(agent, "proxy", args, edit)
 }
 
-/// The program of Envoy, if there is one: `ENVOY_BIN` names it, or PATH has it.
+/// Finds Envoy through `ENVOY_BIN` or `PATH`.
 fn envoy_binary() -> Option<std::path::PathBuf> {
     let named = std::env::var_os("ENVOY_BIN").filter(|path| !path.is_empty()).map(Into::into);
     let path = std::env::var_os("PATH").unwrap_or_default();
     named.or_else(|| std::env::split_paths(&path).map(|folder| folder.join("envoy")).find(|path| path.is_file()))
 }
 
-/// Whether tests may start Envoys; says why not.
+/// Returns whether Envoy is available, and prints a skip message if not.
 pub fn has_envoy() -> bool {
     let found = envoy_binary().is_some();
     if !found {
@@ -186,12 +191,12 @@ pub fn has_envoy() -> bool {
     found
 }
 
-/// Starts `connect envoy` beside an agent.
+/// Starts `connect envoy` against an agent.
 pub fn connect_envoy(agent: &TestAgent, args: &[&str]) -> ProxyProcess {
     connect_envoy_as(agent, args, |_| ())
 }
 
-/// [`connect_envoy`] with something else about the process.
+/// Like [`connect_envoy`], with a hook to adjust the command.
 pub fn connect_envoy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut Command)) -> ProxyProcess {
     let (admin, port) = (format!("{}:0", agent.address), format!("{}:8502", agent.address));
     let binary = envoy_binary().expect("an Envoy").display().to_string();
@@ -203,7 +208,7 @@ pub fn connect_envoy_as(agent: &TestAgent, args: &[&str], edit: impl FnOnce(&mut
 }
 
 fn start_proxy(agent: &TestAgent, kind: &str, args: &[&str], edit: impl FnOnce(&mut Command)) -> ProxyProcess {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let log = File::create(folder.path().join("log")).expect("a file");
     let mut command = Command::new(BINARY);
     command.args(["connect", kind]).args(args).env("CONSUL_HTTP_ADDR", agent.http_address());
@@ -213,21 +218,21 @@ fn start_proxy(agent: &TestAgent, kind: &str, args: &[&str], edit: impl FnOnce(&
 }
 
 impl ProxyProcess {
-    /// What it has printed.
+    /// Returns the output of the process so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
-    /// Asks it to end.
+    /// Sends SIGTERM.
     pub fn terminate(&self) {
         let pid = nix::unistd::Pid::from_raw(self.child.id() as i32);
-        nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).expect("it can be signalled");
+        nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).expect("send SIGTERM");
     }
 
-    /// Waits for its end and returns the exit code.
+    /// Waits for the process to exit and returns its exit code.
     #[track_caller]
     pub fn wait_exit(&mut self) -> Option<i32> {
-        wait_for("the proxy to end", || self.child.try_wait().expect("it can be watched")).code()
+        wait_for("the proxy to exit", || self.child.try_wait().expect("poll the process")).code()
     }
 }
 
@@ -241,7 +246,7 @@ impl Drop for ProxyProcess {
     }
 }
 
-/// Clients that send requests on connections of their own, until they are told to stop.
+/// A load generator: clients that send requests on separate connections until stopped.
 pub struct Load {
     stop: Arc<AtomicBool>,
     count: Arc<AtomicUsize>,
@@ -249,7 +254,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts some clients of an address.
+    /// Starts `clients` clients against `address`.
     pub fn start(address: &str, clients: usize) -> Load {
         let (stop, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let client = |_| {
@@ -260,17 +265,17 @@ impl Load {
         Load { stop, count, threads }
     }
 
-    /// Waits until so many more requests were answered.
+    /// Waits until `amount` more requests have succeeded.
     #[track_caller]
     pub fn wait_more(&self, amount: usize) {
         let goal = self.count.load(Ordering::Relaxed) + amount;
-        wait_until("requests go on", || {
-            assert!(self.threads.iter().all(|thread| !thread.is_finished()), "a client has ended");
+        wait_until("more requests to succeed", || {
+            assert!(self.threads.iter().all(|thread| !thread.is_finished()), "a client has failed");
             self.count.load(Ordering::Relaxed) >= goal
         });
     }
 
-    /// Ends it; no request may have failed.
+    /// Stops the clients and asserts that no request failed.
     #[track_caller]
     pub fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
@@ -280,24 +285,24 @@ impl Load {
     }
 }
 
-/// A connection that is used for one request after the other.
+/// A keep-alive HTTP connection.
 pub struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    /// Connects.
+    /// Connects to `address`.
     #[track_caller]
     pub fn open(address: &str) -> Connection {
         let stream = TcpStream::connect(address).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Connection(BufReader::new(stream))
     }
 
-    /// The status of an answer.
+    /// Sends a GET and returns the status.
     #[track_caller]
     pub fn get(&mut self, path: &str) -> u16 {
         let head = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
-        self.0.get_mut().write_all(head.as_bytes()).expect("it is open");
-        read_response(&mut self.0, false).expect("an answer").status
+        self.0.get_mut().write_all(head.as_bytes()).expect("the connection is open");
+        read_response(&mut self.0, false).expect("a response").status
     }
 }
 
@@ -317,7 +322,8 @@ fn keep_asking(address: &str, stop: &AtomicBool, count: &AtomicUsize) -> Result<
     Ok(())
 }
 
-/// A program of a page that answers every request with a text, at a port of the agent's address.
+/// Serves a fixed HTTP body on a port of the agent's address, in place of an application from the
+/// docs.
 pub fn serve_text(agent: &TestAgent, port: u16, text: String) {
     let listener = TcpListener::bind((agent.address.as_str(), port)).expect("a port");
     std::thread::spawn(move || {
@@ -333,7 +339,8 @@ pub fn serve_text(agent: &TestAgent, port: u16, text: String) {
     });
 }
 
-/// A file of a page with its name: the service and what it uses are on the agent's address.
+/// Returns the file name and content of a service definition from the docs, rewritten to use the
+/// agent's address.
 pub fn service_files(agent: &TestAgent, block: &page::Block) -> (String, String) {
     let own = &agent.address;
     let text = block

@@ -1,28 +1,29 @@
-//! A network of its own for tests that cut it: every server in a network namespace, all of them on one bridge, and a
-//! second bridge, the island, to which some can be moved. The test itself runs in a namespace that reaches both, with mounts of its own.
+//! An isolated network for partition tests. Each server runs in its own network namespace on a
+//! shared bridge, and is partitioned by moving it to a second bridge, the island. The test runs in
+//! a namespace that reaches both bridges and has private mounts.
 //!
-//! Needs root and the tools `unshare`, `nsenter` and `ip`; without them such tests say so and pass.
+//! Requires root, `unshare`, `nsenter` and `ip`. Without them, the tests are skipped.
 
 use std::process::{Child, Command, Stdio};
 
 /// Set in the process that runs inside the namespace; holds the name of the test.
 const INSIDE: &str = "TRIBUNE_OWN_NETWORK";
-/// The same for both bridges, so that a moved server finds the test where it was.
+/// Both bridges share this MAC address, so ARP entries stay valid when a server is moved.
 const BRIDGE_MAC: &str = "02:00:00:00:00:fe";
 
-/// Servers in namespaces.
+/// A set of network namespaces, one per server.
 pub struct Network {
     holders: Vec<Child>,
 }
 
-/// Puts a file in the place of another one, for those inside the namespace alone.
+/// Bind-mounts `by` over a file, visible only inside the mount namespace.
 pub fn replace_file(place: &str, by: &std::path::Path) {
     let output = Command::new("mount").arg("--bind").arg(by).arg(place).output().expect("mount runs");
     assert!(output.status.success(), "{place}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Runs `body` inside a fresh network with `count` places for servers, or says why not. `test` is the full name of the
-/// calling test: the test binary runs it again inside the namespace.
+/// Runs `body` in a new network with `count` hosts, or prints why it is skipped. `test` is the full
+/// name of the calling test, which is re-executed inside the namespace.
 #[track_caller]
 pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
     if std::env::var(INSIDE).is_ok_and(|name| name == test) {
@@ -39,11 +40,11 @@ pub fn in_own_network(test: &str, count: usize, body: impl FnOnce(&Network)) {
         .args([test, "--exact", "--nocapture", "--include-ignored"])
         .env(INSIDE, test)
         .status()
-        .expect("unshare was there a moment ago");
+        .expect("run unshare");
     assert!(status.success(), "{test} failed inside its network");
 }
 
-/// Why there can be no network of our own.
+/// Returns the reason why network namespaces are unavailable, if they are.
 pub fn missing() -> Option<String> {
     if !nix::unistd::geteuid().is_root() {
         return Some("network namespaces need root".to_owned());
@@ -57,7 +58,7 @@ pub fn missing() -> Option<String> {
 }
 
 fn ip(line: &str) {
-    let output = Command::new("ip").args(line.split(' ')).output().expect("ip was there a moment ago");
+    let output = Command::new("ip").args(line.split(' ')).output().expect("run ip");
     assert!(output.status.success(), "ip {line}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -73,7 +74,7 @@ impl Network {
         let mut network = Network { holders: Vec::new() };
         for place in 0..count {
             let holder = Command::new("unshare").args(["--net", "sleep", "infinity"]).stdin(Stdio::null()).spawn();
-            network.holders.push(holder.expect("unshare was there a moment ago"));
+            network.holders.push(holder.expect("run unshare"));
             network.connect(place);
         }
         network
@@ -90,29 +91,30 @@ impl Network {
         let inside = |line: String| {
             let mut command = Command::new("nsenter");
             command.arg(format!("--net=/proc/{pid}/ns/net")).arg("ip").args(line.split(' '));
-            assert!(command.status().expect("nsenter was there a moment ago").success(), "ip {line}");
+            assert!(command.status().expect("run nsenter").success(), "ip {line}");
         };
         inside("link set lo up".to_owned());
         inside(format!("addr add {}/24 dev eth0", self.address(place)));
         inside("link set eth0 up".to_owned());
     }
 
-    /// Process that keeps the namespace of a place.
+    /// Returns the PID of the process that holds a host's namespace.
     pub fn holder(&self, place: usize) -> u32 {
         self.holders[place].id()
     }
 
-    /// How many servers have a place.
+    /// Returns the number of hosts.
     pub fn places(&self) -> usize {
         self.holders.len()
     }
 
-    /// Address of a place.
+    /// Returns the IP address of a host.
     pub fn address(&self, place: usize) -> String {
         format!("10.88.0.{}", place + 1)
     }
 
-    /// Cuts these places off from the others; they still reach each other, and the test reaches everyone.
+    /// Partitions these hosts from the others. They still reach each other, and the test reaches
+    /// all hosts.
     pub fn isolate(&self, places: &[usize]) {
         for place in places {
             ip(&format!("link set port{place} master island"));
@@ -120,7 +122,7 @@ impl Network {
         }
     }
 
-    /// Brings everyone back to the mainland.
+    /// Ends the partition.
     pub fn heal(&self) {
         for place in 0..self.holders.len() {
             ip(&format!("link set port{place} master mainland"));

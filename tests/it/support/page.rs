@@ -1,4 +1,4 @@
-//! Pages of docs/ whose blocks are run as they stand, so that a page and its test cannot drift apart.
+//! Runs the code blocks of pages in `docs/` verbatim, so that the docs cannot drift from the tests.
 
 use super::*;
 use nix::sys::signal::Signal;
@@ -7,22 +7,22 @@ use parking_lot::Mutex;
 /// A fenced block of a page.
 #[derive(Clone, Copy, Debug)]
 pub struct Block {
-    /// The heading under which it stands, without its marks.
+    /// The enclosing heading, without the leading `#`.
     pub heading: &'static str,
     /// `sh`, `hcl` and so on.
     pub language: &'static str,
-    /// The lines, without an end of line after the last.
+    /// The content, without a trailing newline.
     pub text: &'static str,
 }
 
 impl Block {
-    /// The comment on the first line, without its mark.
+    /// Returns the comment on the first line, without the `# `.
     pub fn title(&self) -> &'static str {
         self.text.lines().next().and_then(|line| line.strip_prefix("# ")).unwrap_or("")
     }
 }
 
-/// All blocks of a page, in order.
+/// Returns all code blocks of a page, in order.
 pub fn blocks(page: &'static str) -> Vec<Block> {
     let (mut found, mut heading) = (Vec::new(), "");
     let mut rest = page;
@@ -38,7 +38,7 @@ pub fn blocks(page: &'static str) -> Vec<Block> {
     found
 }
 
-/// The `sh` blocks under a heading.
+/// Returns the `sh` blocks under a heading.
 #[track_caller]
 pub fn commands(page: &'static str, heading: &str) -> Vec<&'static str> {
     let blocks = blocks(page).into_iter().filter(|block| block.heading == heading && block.language == "sh");
@@ -47,7 +47,7 @@ pub fn commands(page: &'static str, heading: &str) -> Vec<&'static str> {
     found
 }
 
-/// The only line under a heading that begins with this.
+/// Returns the only command line under a heading that begins with `start`.
 #[track_caller]
 pub fn command(page: &'static str, heading: &str, start: &str) -> &'static str {
     let commands = commands(page, heading);
@@ -57,59 +57,60 @@ pub fn command(page: &'static str, heading: &str, start: &str) -> &'static str {
     lines[0]
 }
 
-/// Whether a program is installed.
+/// Returns whether a program is in `PATH`.
 pub fn has(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| Path::new(&folder).join(program).exists())
 }
 
-/// A folder in which commands of a page run, with `tribune` on its path and places of the page replaced by those of the test.
+/// A temporary directory for running commands from the docs, with `tribune` in `PATH`. Paths and
+/// addresses in the commands are replaced by those of the test.
 pub struct Desk {
     folder: tempfile::TempDir,
     places: Mutex<Vec<(String, String)>>,
 }
 
 impl Desk {
-    /// A new folder.
+    /// Creates an empty sandbox.
     pub fn new() -> Desk {
-        let folder = tempfile::tempdir().expect("a folder");
-        fs::create_dir(folder.path().join("bin")).expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
+        fs::create_dir(folder.path().join("bin")).expect("a directory");
         let desk = Desk { folder, places: Mutex::new(Vec::new()) };
         desk.program("tribune", BINARY);
         desk
     }
 
-    /// The folder.
+    /// Returns the working directory.
     pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Puts a program on the path under this name.
+    /// Adds a program to `PATH` under this name.
     pub fn program(&self, name: &str, binary: &str) {
         std::os::unix::fs::symlink(binary, self.path().join("bin").join(name)).expect("a link");
     }
 
-    /// Text of the page that stands for something else here; the last one wins.
+    /// Replaces `page` with `here` in later commands, overriding any earlier substitution for it.
     pub fn place(&self, page: &str, here: &str) {
         let mut places = self.places.lock();
         places.retain(|(known, _)| known != page);
         places.push((page.to_owned(), here.to_owned()));
     }
 
-    /// The text with the places that are here.
+    /// Applies the substitutions to `text`.
     pub fn placed(&self, text: &str) -> String {
         self.places.lock().iter().fold(text.to_owned(), |text, (page, here)| text.replace(page, here))
     }
 
-    /// Runs commands, with the variables that commands before exported; what they print.
+    /// Runs a script with the variables exported by earlier scripts, and returns its stdout.
     pub fn run(&self, text: &str) -> Result<String, String> {
         self.run_with(&[], text)
     }
 
-    /// [`Desk::run`] with further variables.
+    /// Like [`Sandbox::run`], with extra environment variables.
     pub fn run_with(&self, env: &[(&str, &str)], text: &str) -> Result<String, String> {
         let variables = self.path().join("exported");
-        // what is given for these commands is not there for the next ones
+        // Variables from `env` do not carry over to later scripts.
         let given: String = env.iter().map(|(name, value)| format!("export {name}='{value}'\n")).collect();
         let keep = if env.is_empty() { format!("export -p > '{}'\n", variables.display()) } else { String::new() };
         let script =
@@ -127,7 +128,7 @@ impl Desk {
         Err(format!("{text}\n-- {} --\n{}{}", output.status, stdout(&output), stderr(&output)))
     }
 
-    /// Runs commands until they succeed: what they ask for may take a moment to be true.
+    /// Retries a script until it succeeds, for conditions that are eventually true.
     #[track_caller]
     pub fn run_in_time(&self, text: &str) -> String {
         let start = Instant::now();
@@ -140,8 +141,9 @@ impl Desk {
         }
     }
 
-    /// Runs commands on the machine of an agent: its folders are there, its address is that of commands, `systemctl` and
-    /// `apt install` do with the agent what they do with the unit. What the commands print.
+    /// Runs a script as if on the agent's host, and returns its stdout. Directories and the HTTP
+    /// address are the agent's, and `systemctl` and `apt install` act on the agent process as they
+    /// would on the systemd unit.
     #[track_caller]
     pub fn run_on(&self, agent: &mut TestAgent, text: &str) -> String {
         self.place("/var/lib/tribune", &agent.dir.join("data").display().to_string());
@@ -156,7 +158,7 @@ impl Desk {
             }
             let script = std::mem::take(&mut pending);
             if !script.trim().is_empty() {
-                // nobody changes owners here
+                // Skip `chown`, because the test runs as one user.
                 let script = script.replace("chown ", ": chown ");
                 let address = agent.http_address();
                 let ran = self.run_with(&[("CONSUL_HTTP_ADDR", &address)], &script);
@@ -179,23 +181,23 @@ fn unit_command(agent: &mut TestAgent, line: &str) {
             agent.start_again();
         }
         ["systemctl", "reload"] => agent.signal(Signal::SIGHUP),
-        _ => panic!("not known: {line}"),
+        _ => panic!("unsupported command: {line}"),
     }
 }
 
 impl TestAgent {
-    /// Ends it as the unit does: by SIGTERM.
+    /// Stops the agent with SIGTERM, as systemd does.
     #[track_caller]
     pub fn stop(&mut self) {
         self.signal(Signal::SIGTERM);
         self.wait_exit();
     }
 
-    /// Starts it as the unit does, which is up when the agent has joined.
+    /// Starts the agent and waits until it has joined, as systemd does.
     #[track_caller]
     pub fn start_again(&mut self) {
         self.restart_member();
-        wait_until("servers that it knows", || {
+        wait_until("the agent to reach a server", || {
             self.ask("/v1/status/leader").is_some_and(|answer| answer.status == 200)
         });
     }

@@ -1,17 +1,17 @@
-//! The secrets that tests use, and the search for them in the logs of all agents.
+//! Detects secrets that leak into agent logs.
 //!
-//! Nobody has to think of it: what a configuration, an argument, a request or an answer says is a secret is noted, and when
-//! an agent ends its logs are searched for everything that was noted in this process until then.
+//! Secrets in configurations, arguments, requests and responses are recorded automatically. When an
+//! agent stops, its logs are searched for every secret recorded in this process so far.
 
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Shorter texts are found by accident.
+/// Shorter strings would cause false positives.
 const SHORTEST: usize = 16;
 
-/// Keys of configurations whose values are secrets.
+/// Configuration keys whose values are secrets.
 const KEYS: [&str; 15] = [
     "encrypt",
     "token",
@@ -30,12 +30,12 @@ const KEYS: [&str; 15] = [
     "replication",
 ];
 
-/// Fields of JSON bodies whose values are secrets; and `Key` of the keyring, by its endpoint.
+/// JSON fields whose values are secrets. The keyring's `Key` is recognized by its endpoint instead.
 const FIELDS: [&str; 3] = ["SecretID", "Token", "BearerToken"];
 
 static NOTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// Notes a secret.
+/// Records a secret.
 pub fn note(secret: &str) {
     let secret = secret.trim();
     if secret.len() >= SHORTEST {
@@ -43,18 +43,18 @@ pub fn note(secret: &str) {
     }
 }
 
-/// Notes the secrets of a configuration file, HCL or JSON, or of an argument.
+/// Records the secrets in an HCL or JSON configuration, or in a command-line argument.
 pub fn note_config(text: &str) {
     for flag in ["-encrypt=", "-token="] {
         if let Some(secret) = text.strip_prefix(flag) {
             return note(secret);
         }
     }
-    // quoted texts alternate with what is between them
+    // After splitting on quotes, the odd parts are the quoted strings.
     let parts: Vec<&str> = text.split('"').collect();
     for (at, value) in parts.iter().enumerate().skip(1).step_by(2) {
         let before = parts[at - 1].trim_end().trim_end_matches([':', '=']).trim_end();
-        // a quoted key of JSON, or a bare one of HCL
+        // The key is quoted in JSON and bare in HCL.
         let key = if before.is_empty() && at >= 2 { parts[at - 2] } else { before };
         let key = key.rsplit(|c: char| !(c.is_ascii_alphanumeric() || c == '_')).next().unwrap_or("");
         if KEYS.contains(&key.to_ascii_lowercase().as_str()) && !value.contains([' ', '/', '$']) {
@@ -63,7 +63,7 @@ pub fn note_config(text: &str) {
     }
 }
 
-/// Notes the secrets of a request.
+/// Records the secrets in a request.
 pub fn note_request(target: &str, headers: &[(&str, &str)], body: &[u8]) {
     let query = target.split_once('?').map_or("", |(_, query)| query);
     for secret in query.split('&').filter_map(|pair| pair.strip_prefix("token=")) {
@@ -80,7 +80,7 @@ pub fn note_request(target: &str, headers: &[(&str, &str)], body: &[u8]) {
     note_body(target, body);
 }
 
-/// Notes the secrets of a body.
+/// Records the secrets in a JSON body.
 pub fn note_body(target: &str, body: &[u8]) {
     if body.len() > 1 << 20 || !matches!(body.iter().find(|byte| !byte.is_ascii_whitespace()), Some(b'{' | b'[')) {
         return;
@@ -109,7 +109,7 @@ fn visit(value: &Value) {
     }
 }
 
-/// Notes the secrets in the arguments, the environment and the output of a command.
+/// Records the secrets in the arguments, environment and output of a command.
 pub fn note_command(args: &[&str], env: &[(&str, &str)], output: &[u8]) {
     for arg in args {
         note_config(arg);
@@ -135,7 +135,7 @@ pub fn note_command(args: &[&str], env: &[(&str, &str)], output: &[u8]) {
     }
 }
 
-/// The noted secrets in a text, with the lines in which they stand.
+/// Returns each recorded secret that occurs in `text`, with the line that contains it.
 pub fn found_in(text: &str) -> Vec<(String, String)> {
     let noted = NOTED.lock();
     let standing = noted.iter().filter(|secret| text.contains(secret.as_str()));
@@ -147,7 +147,7 @@ pub fn found_in(text: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Searches the logs in an agent's folder: its output, and files that a test had it log to (`*.log`, `audit*`).
+/// Searches an agent's directory for leaked secrets: its captured output, `*.log` and `audit*`.
 pub fn found_in_logs(dir: &Path) -> Vec<(String, String)> {
     let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
     let is_log = |path: &Path| {

@@ -1,23 +1,23 @@
-//! Small HTTP servers that stand for other systems.
+//! Mock HTTP servers for external systems.
 
 use super::*;
 use std::io::Read;
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 
-/// What a small server is asked.
+/// A request received by a mock server.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// The first line.
+    /// The request line.
     pub line: String,
-    /// The headers, a line each.
+    /// The header lines.
     pub headers: Vec<String>,
     /// The body.
     pub body: String,
 }
 
 impl Asked {
-    /// The value of a header; empty without one.
+    /// Returns the value of a header, or an empty string.
     pub fn header(&self, name: &str) -> String {
         let found = self.headers.iter().find_map(|line| {
             let (found, value) = line.split_once(':')?;
@@ -27,7 +27,8 @@ impl Asked {
     }
 }
 
-/// Serves one answer a connection, for as long as the test runs; gives its address as a URL.
+/// Starts a server that handles one request per connection until the test ends, and returns its
+/// base URL.
 pub fn serve(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let base = format!("http://{}", listener.local_addr().expect("an address"));
@@ -40,8 +41,8 @@ pub fn serve(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> Strin
     base
 }
 
-/// The same at this address with TLS. Each connection is shown the certificate that stands in the files by then. Gives what went wrong with
-/// connections.
+/// Like [`serve`], over TLS at `address`. The certificate is reloaded from `files` for each
+/// connection. Returns a channel of connection errors.
 pub fn serve_secretly(
     address: &str,
     files: &tls::Files,

@@ -1,4 +1,5 @@
-//! Authorities and certificates made by another library than the one under test, and a blocking TLS client.
+//! Test CAs and certificates generated with rcgen, independently of the code under test, and a
+//! blocking TLS client.
 
 use super::{Response, read_response};
 use rcgen::{
@@ -15,24 +16,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a certificate is.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
     /// Valid now.
     Valid,
-    /// Ended long ago.
+    /// Already expired.
     Expired,
-    /// Begins much later.
+    /// Not yet valid.
     Future,
 }
 
-/// An authority with a folder for what it makes.
+/// A CA with a temporary directory for the certificates that it issues.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: tempfile::TempDir,
 }
 
-/// Files of a certificate and its key.
+/// Paths of a certificate and its key.
 #[derive(Clone, Debug)]
 pub struct Files {
     /// Certificate.
@@ -42,13 +43,13 @@ pub struct Files {
 }
 
 impl Files {
-    /// Puts another certificate into these files.
+    /// Overwrites these files with another certificate and key.
     pub fn replace_by(&self, other: &Files) {
         std::fs::copy(&other.cert, &self.cert).expect("the certificate is copied");
         std::fs::copy(&other.key, &self.key).expect("the key is copied");
     }
 
-    /// A TLS server that shows this certificate to anybody.
+    /// Returns a TLS server configuration with this certificate and no client authentication.
     pub fn server(&self) -> Arc<rustls::ServerConfig> {
         let key = PrivateKeyDer::from_pem_file(&self.key).expect("a key");
         let builder = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
@@ -56,42 +57,42 @@ impl Files {
         Arc::new(builder.with_single_cert(vec![self.der()], key).expect("a server"))
     }
 
-    /// The certificate.
+    /// Returns the certificate as DER.
     pub fn der(&self) -> CertificateDer<'static> {
         CertificateDer::from_pem_file(&self.cert).expect("a certificate")
     }
 }
 
 impl Authority {
-    /// A new authority.
+    /// Creates a self-signed CA.
     pub fn new(name: &str) -> Authority {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.distinguished_name.push(DnType::CommonName, name);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("an authority");
-        let folder = tempfile::tempdir().expect("a folder");
+        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA certificate");
+        let folder = tempfile::tempdir().expect("a directory");
         std::fs::write(folder.path().join("ca.pem"), issuer.pem()).expect("a file");
         Authority { issuer, folder }
     }
 
-    /// The file of its certificate.
+    /// Returns the path of the CA certificate.
     pub fn file(&self) -> String {
         self.folder.path().join("ca.pem").to_string_lossy().into_owned()
     }
 
-    /// Its folder.
+    /// Returns the CA's directory.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// A certificate with these names, for clients and servers.
+    /// Issues a client and server certificate with these names.
     pub fn make(&self, file: &str, names: &[&str], life: Life) -> Files {
         let purposes = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.make_for(file, names, life, &purposes)
     }
 
-    /// A certificate for certain purposes.
+    /// Issues a certificate with these extended key usages.
     pub fn make_for(&self, file: &str, names: &[&str], life: Life, purposes: &[ExtendedKeyUsagePurpose]) -> Files {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("names");
@@ -118,10 +119,10 @@ impl Authority {
         files
     }
 
-    /// A TLS client that trusts this authority.
+    /// Returns a TLS client configuration that trusts this CA.
     pub fn client(&self, identity: Option<&Files>) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.issuer.der().clone()).expect("an authority");
+        roots.add(self.issuer.der().clone()).expect("a CA certificate");
         finish(client_builder().with_root_certificates(roots), identity)
     }
 }
@@ -145,16 +146,16 @@ fn finish(
     })
 }
 
-/// A TLS client that trusts the authorities of a file.
+/// Returns a TLS client configuration that trusts the CAs in a PEM file.
 pub fn trusting_client(ca: &Path, identity: &Files) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(ca).expect("a file of authorities") {
-        roots.add(certificate.expect("a certificate")).expect("an authority");
+    for certificate in CertificateDer::pem_file_iter(ca).expect("a CA bundle") {
+        roots.add(certificate.expect("a certificate")).expect("a CA certificate");
     }
     finish(client_builder().with_root_certificates(roots), Some(identity))
 }
 
-/// A TLS client that takes any server.
+/// Returns a TLS client configuration that skips server verification.
 pub fn careless_client(identity: Option<&Files>) -> Arc<ClientConfig> {
     finish(client_builder().dangerous().with_custom_certificate_verifier(Arc::new(Careless)), identity)
 }
@@ -201,7 +202,8 @@ impl ServerCertVerifier for Careless {
 pub struct Tls(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 
 impl Tls {
-    /// Connects and shakes hands; whether the server takes the client's certificate may show only later.
+    /// Connects, sends `before` in plaintext and performs the handshake. A rejected client
+    /// certificate may only be noticed on a later read.
     pub fn connect(config: &Arc<ClientConfig>, address: &str, name: &str, before: &[u8]) -> std::io::Result<Tls> {
         let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -214,39 +216,39 @@ impl Tls {
         Ok(Tls(BufReader::new(StreamOwned::new(connection, stream))))
     }
 
-    /// The state of TLS.
+    /// Returns the rustls connection.
     pub fn state(&self) -> &ClientConnection {
         &self.0.get_ref().conn
     }
 
-    /// The server's certificate.
+    /// Returns the server's leaf certificate.
     pub fn server_certificate(&self) -> CertificateDer<'static> {
-        self.state().peer_certificates().expect("shaken")[0].clone().into_owned()
+        self.state().peer_certificates().expect("a completed handshake")[0].clone().into_owned()
     }
 
-    /// Writes.
+    /// Writes and flushes `bytes`.
     pub fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         self.0.get_mut().write_all(bytes)?;
         self.0.get_mut().flush()
     }
 
-    /// Reads what comes next; 0 bytes at the end.
+    /// Reads available data. Returns 0 at the end of the stream.
     pub fn receive(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         self.0.read(into)
     }
 
-    /// Closes the sending half without a word of TLS, and reads an answer.
+    /// Half-closes the TCP connection without `close_notify`, and reads a response.
     pub fn last_answer(mut self) -> std::io::Result<Response> {
         self.0.get_ref().sock.shutdown(std::net::Shutdown::Write)?;
         read_response(&mut self.0, false)
     }
 
-    /// GET over HTTP/1.1, keeping the connection.
+    /// Sends an HTTP/1.1 GET and keeps the connection open.
     pub fn get(&mut self, target: &str) -> std::io::Result<Response> {
         self.request("GET", target, &[], b"")
     }
 
-    /// A request over HTTP/1.1, keeping the connection.
+    /// Sends an HTTP/1.1 request and keeps the connection open.
     pub fn request(
         &mut self,
         method: &str,

@@ -1,5 +1,5 @@
-//! Clients that write and read all the time while something is done to a cluster: nothing acknowledged may be lost, and
-//! failures and pauses are counted for each agent that is asked.
+//! Background KV traffic for tests that operate on a running cluster. No acknowledged write may be
+//! lost, and failures and latencies are recorded per agent.
 
 use super::tls::Tls;
 use super::*;
@@ -7,27 +7,28 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-/// How long one request may take before it counts as failed.
+/// Timeout after which a request counts as failed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// An agent and how it is spoken to.
+/// The HTTP or HTTPS endpoint of an agent.
 #[derive(Clone)]
 pub struct Way {
     /// Name of the agent.
     pub name: String,
     /// `address:port`.
     pub address: String,
-    /// Over TLS, with this configuration, which may change meanwhile, and the name of the server.
+    /// For HTTPS: the client configuration, which may be replaced during the test, and the server
+    /// name.
     pub tls: Option<(Arc<RwLock<Arc<rustls::ClientConfig>>>, String)>,
 }
 
 impl Way {
-    /// Plain HTTP.
+    /// Returns the plain HTTP endpoint of an agent.
     pub fn plain(agent: &TestAgent) -> Way {
         Way { name: agent.name.clone(), address: agent.http_address(), tls: None }
     }
 
-    /// A request over a fresh connection.
+    /// Sends a request on a new connection.
     pub fn ask(&self, token: &str, method: &str, target: &str, body: &[u8]) -> std::io::Result<Response> {
         let Some((config, name)) = &self.tls else {
             let headers = [("X-Consul-Token", token)];
@@ -40,33 +41,33 @@ impl Way {
     }
 }
 
-/// A request that brought nothing.
+/// A failed request.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// When it was sent.
     pub at: Instant,
     /// When it failed.
     pub until: Instant,
-    /// What was asked and what came.
+    /// The request and its error.
     pub what: String,
 }
 
-/// What one client saw.
+/// The results of one client.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// The agent it asked.
+    /// The name of the agent that it used.
     pub name: String,
-    /// Keys whose writing was acknowledged.
+    /// Keys whose writes were acknowledged.
     pub written: Vec<String>,
-    /// Requests that brought nothing.
+    /// Failed requests.
     pub failures: Vec<Failure>,
-    /// The longest time in which one write, and one read, was answered well.
+    /// The maximum latency of a successful write and of a successful read.
     pub slowest: [Duration; 2],
     /// The longest time between two acknowledged writes.
     pub pause: Duration,
 }
 
-/// Clients, one for each agent, each a thread that writes a key and reads it.
+/// One client thread per agent, each repeatedly writing a key and reading it back.
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     token: Arc<RwLock<String>>,
@@ -75,13 +76,13 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Starts a client for each way.
+    /// Starts a client for each endpoint.
     #[track_caller]
     pub fn start(ways: Vec<Way>) -> Traffic {
         Traffic::start_with(ways, "")
     }
 
-    /// [`Traffic::start`] with a token.
+    /// Like [`Traffic::start`], with a token.
     #[track_caller]
     pub fn start_with(ways: Vec<Way>, token: &str) -> Traffic {
         let (stop, token) = (Arc::new(AtomicBool::new(false)), Arc::new(RwLock::new(token.to_owned())));
@@ -96,22 +97,23 @@ impl Traffic {
         traffic
     }
 
-    /// From now on requests carry this token.
+    /// Sets the token for later requests.
     pub fn use_token(&self, secret: &str) {
         secrets::note(secret);
         secret.clone_into(&mut self.token.write());
     }
 
-    /// Waits until every client has had this many further writes acknowledged.
+    /// Waits until every client has `count` more acknowledged writes.
     #[track_caller]
     pub fn wait_more(&self, count: u32) {
         for counted in &self.counts {
             let wanted = counted.load(Ordering::Relaxed) + count;
-            wait_until("writes go on", || counted.load(Ordering::Relaxed) >= wanted);
+            wait_until("more acknowledged writes", || counted.load(Ordering::Relaxed) >= wanted);
         }
     }
 
-    /// Ends all clients; every acknowledged key must be there by a consistent read through `witness`.
+    /// Stops all clients and asserts that a consistent read through `witness` finds every
+    /// acknowledged key.
     #[track_caller]
     pub fn finish(self, witness: &Way) -> Vec<Seen> {
         self.stop.store(true, Ordering::Relaxed);
@@ -160,13 +162,14 @@ fn client(way: &Way, stop: &AtomicBool, token: &RwLock<String>, count: &AtomicU3
             count.fetch_add(1, Ordering::Relaxed);
             ask(way, &mut seen, 1, &secret, ("GET", &format!("{put}?raw")), "", &text);
         }
-        // the processors are shared with what is tested
+        // Leave CPU time for the agents under test.
         std::thread::sleep(Duration::from_millis(3));
     }
     seen
 }
 
-/// One request; whether the answer is this one. A read that is answered otherwise has lost what was acknowledged.
+/// Sends one request, records the result and returns whether the body is `expected`. Panics if a
+/// read returns other data, because an acknowledged write was then lost.
 fn ask(
     way: &Way,
     seen: &mut Seen,
@@ -192,16 +195,16 @@ fn ask(
     false
 }
 
-/// What a write is told that was on its way through an agent when that stopped, or to a leader when that handed over: it may
-/// have been done. Reads are asked again.
+/// Errors for a write that was in flight when an agent stopped or a leader stepped down. Such a
+/// write may have been applied. Agents retry reads, so reads never get these errors.
 const ON_ITS_WAY: [&str; 4] = ["EOF", "session shutdown", "the leader is gone", "leadership lost while committing log"];
 
-/// Times in which an agent was down on purpose, by its name.
+/// Periods of planned downtime, by agent name.
 #[derive(Default)]
 pub struct Downtimes(Vec<(String, Instant, Instant)>);
 
 impl Downtimes {
-    /// Does something to an agent during which it may refuse connections.
+    /// Runs `action` and records its duration as planned downtime of the agent `name`.
     pub fn during<T>(&mut self, name: &str, action: impl FnOnce() -> T) -> T {
         let start = Instant::now();
         let result = action();
@@ -209,9 +212,9 @@ impl Downtimes {
         result
     }
 
-    /// No request failed, but for those to an agent that was down at the time, and for writes that were on their way through
-    /// an agent when that stopped, or to a leader when that handed over: a client has one at a time, so no more than two for an
-    /// agent, which may do both.
+    /// Asserts that planned downtime explains every failure: either the client's own agent was
+    /// down, or a write was in flight when another agent stopped or a leader stepped down. A client
+    /// has one write in flight, so each downtime explains at most two, since an agent may do both.
     #[track_caller]
     pub fn explain(&self, seen: &[Seen]) {
         let overlaps = |failure: &Failure, from: &Instant, to: &Instant| failure.at < *to && failure.until > *from;
